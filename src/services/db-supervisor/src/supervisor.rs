@@ -14,6 +14,7 @@ mod report_guard;
 mod restart_backoff;
 mod saved_state;
 mod verification;
+mod watchdog;
 mod write_probe;
 
 use crate::datadir::DatabaseDir;
@@ -40,6 +41,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use verification::Verification;
+use watchdog::Watchdog;
 use write_probe::WriteProbe;
 
 /// Poll interval while nothing is changing. `BUSY_POLL_INTERVAL` applies during a transition.
@@ -113,6 +115,7 @@ pub async fn run(config: Config, mut channels: SupervisorChannels) {
         write_round: 0,
         probe: WriteProbe::default(),
         stuck_since: None,
+        watchdog: None,
         restart_backoff: RestartBackoff::default(),
         seed_transfer: None,
         verification: Verification::default(),
@@ -158,6 +161,8 @@ struct Supervisor {
     probe: WriteProbe,
     /// When commits that can never be acknowledged were first seen. Cleared by the next acknowledgement.
     stuck_since: Option<Instant>,
+    /// Runs while a server that has responded before fails the polls. Crash recovery has no time limit.
+    watchdog: Option<Watchdog>,
     restart_backoff: RestartBackoff,
     seed_transfer: Option<SeedTransfer>,
     /// The comparison of this replica with the primary since replication last started.
@@ -266,6 +271,12 @@ impl Supervisor {
         {
             return None;
         }
+        if self.may_restart(&task.command) && self.watchdog.take_if(|one| one.has_expired()).is_some() {
+            let seconds = watchdog::HANG_TIMEOUT.as_secs();
+            let text = format!("restarting MariaDB, because it has not responded for {seconds} s");
+            self.events.emit("database", &text);
+            return Some(Action::Kill);
+        }
         // Do not act on stale state while the server is unresponsive. The exception is a former primary,
         // which must be killed.
         let was_primary = matches!(task.command, SupervisorCommand::Follow { .. })
@@ -299,6 +310,13 @@ impl Supervisor {
             self.write_round += 1;
         }
         action
+    }
+
+    /// Returns whether a hung server may be restarted. During a failover, a replica's relay log may be the only copy
+    /// of a commit, and on a full disk the server might not start again.
+    fn may_restart(&self, command: &SupervisorCommand) -> bool {
+        matches!(command, SupervisorCommand::Lead { .. } | SupervisorCommand::Follow { .. })
+            && !self.disk.was_recently_full()
     }
 
     /// Updates the proxy's traffic policy. Statements are allowed only while this server is the primary. The

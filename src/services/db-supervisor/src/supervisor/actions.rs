@@ -22,6 +22,7 @@ const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for the proxy to close the connection to the source. If it does not, stopping replication
 /// merely takes longer.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+const ACCOUNTS_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Supervisor {
     pub(super) async fn execute_action(
@@ -267,6 +268,7 @@ impl Supervisor {
             let done = sync_accounts(AdminConnection::new(socket), &task_context, kind).await;
             if let Err(error) = &done {
                 tracing::warn!(%error, "failed to create the database group's accounts; retrying");
+                tokio::time::sleep(ACCOUNTS_RETRY_DELAY).await;
             }
             done.is_ok()
         });

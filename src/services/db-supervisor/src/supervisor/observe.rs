@@ -2,6 +2,7 @@
 
 use super::Supervisor;
 use super::verification::VerificationFailure;
+use super::watchdog::Watchdog;
 use super::write_probe::WriteProbe;
 use crate::status::{StatusOptions, query_status};
 use crate::{Error, seed};
@@ -26,7 +27,7 @@ impl Supervisor {
                 || self.seed_transfer.is_some();
             self.local =
                 ServerStatus { instance, broken, disk_level: self.disk.level(), ..ServerStatus::default() };
-            self.observed_instance = None;
+            (self.observed_instance, self.watchdog) = (None, None);
             self.sql.disconnect();
             return;
         };
@@ -36,7 +37,7 @@ impl Supervisor {
                 (None, ServerStatus { up: true, instance, disk_level: room, ..ServerStatus::default() });
             self.sql.disconnect();
             self.writer.clear();
-            (self.probe, self.stuck_since) = (WriteProbe::default(), None);
+            (self.probe, self.stuck_since, self.watchdog) = (WriteProbe::default(), None, None);
         }
         (self.last_poll_ok, self.local.disk_level) = (true, self.disk.level());
         let is_new_instance = self.observed_instance != Some(instance);
@@ -88,7 +89,7 @@ impl Supervisor {
                 if comparing && !local.broken {
                     (local.io, local.sql, local.connected) = (true, true, true);
                 }
-                (self.local, self.observed_instance) = (local, Some(instance));
+                (self.local, self.observed_instance, self.watchdog) = (local, Some(instance), None);
                 self.restart_backoff.record_success();
             }
             Err(error) => {
@@ -97,6 +98,9 @@ impl Supervisor {
                 // it may.
                 (self.local.up, self.local.writable, self.local.connected) = (true, false, false);
                 (self.local.acks, self.local.responsive, self.last_poll_ok) = (true, false, false);
+                if !is_new_instance {
+                    self.watchdog.get_or_insert_with(|| Watchdog::start(self.folder.socket()));
+                }
             }
         }
     }
