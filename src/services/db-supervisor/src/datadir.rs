@@ -86,6 +86,23 @@ impl DatabaseDir {
         Ok(())
     }
 
+    /// Deletes a stopped server's relay logs and replication settings. MariaDB does not sync them, and refuses to
+    /// replicate once a power failure has damaged one. Replication resumes from the GTID position and needs none of them.
+    pub(crate) fn remove_replication_files(&self) -> Result<(), Error> {
+        let data = self.data_dir();
+        let failed = |e| Error::File(format!("cannot delete the relay logs in {}", data.display()), e);
+        for entry in fs::read_dir(&data).map_err(failed)? {
+            let name = entry.map_err(failed)?.file_name();
+            if name == "master.info"
+                || name == "relay-log.info"
+                || name.to_string_lossy().starts_with("relay.")
+            {
+                fs::remove_file(data.join(name)).map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes `my.cnf` if it has changed, and returns its path.
     pub(crate) fn write_config(&self, config: &Config) -> Result<PathBuf, Error> {
         self.create_dirs()?;

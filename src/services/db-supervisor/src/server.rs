@@ -57,6 +57,7 @@ impl ServerProcess {
             self.process = Some(found);
             return Ok(());
         }
+        self.folder.remove_replication_files()?;
         let settings = self.folder.write_config(config)?;
         let log = self.folder.open_log()?;
         let failed = |e| Error::File("cannot start mariadbd".to_owned(), e);

@@ -51,8 +51,10 @@ pub(crate) enum Fault {
     CrashLoop,
     /// The primary's server is killed, and the master's node daemon this many milliseconds later.
     MasterToo(u64),
-    /// All nodes are killed at once and restarted in a different order.
+    /// All nodes are killed at once, lose the files that MariaDB does not sync, and are restarted in a different order.
     PowerCut(usize),
+    /// A replica's node is killed, and loses the files that MariaDB does not sync.
+    ReplicaPowerCut,
     /// A planned switchover to another node.
     Switchover,
 }
@@ -68,6 +70,7 @@ impl Fault {
             Fault::CrashLoop,
             Fault::MasterToo(150),
             Fault::PowerCut(3),
+            Fault::ReplicaPowerCut,
             Fault::Switchover,
         ]);
         all
@@ -257,10 +260,18 @@ async fn inject(
             sleep(Duration::from_millis(after_ms)).await;
             cluster.signal(&master, "node", SIGKILL)?;
         }
+        Fault::ReplicaPowerCut => {
+            let replica = cluster.ack_set().await?.pop().context("the ack set is empty")?;
+            ensure!(cut_power(cluster, &replica)? >= 4, "the replica has no relay log");
+            let has_left =
+                |status: &Value| status["database"]["ack_set"].as_array().is_some_and(|set| set.len() == 1);
+            cluster.wait_for_status("the replica leaves the ack set", RECOVERY_TIMEOUT, has_left).await?;
+            cluster.run(&["dev", "start", &replica])?;
+        }
         Fault::PowerCut(order) => {
             let mut nodes = cluster.nodes()?;
             for node in &nodes {
-                cluster.run(&["dev", "kill", node])?;
+                cut_power(cluster, node)?;
             }
             let count = nodes.len();
             nodes.rotate_left(order % count);
@@ -298,4 +309,19 @@ async fn inject(
         cluster.wait_for_status("a new epoch", timeout, moved).await?;
     }
     Ok((started, written))
+}
+
+/// Kills a node, and empties its relay logs and replication settings. Returns the number of those files.
+fn cut_power(cluster: &DatabaseCluster, node: &str) -> Result<usize> {
+    cluster.run(&["dev", "kill", node])?;
+    let mut count = 0;
+    for entry in std::fs::read_dir(cluster.dir().join(node).join("database/data"))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with("relay") || name.ends_with(".info") {
+            std::fs::write(entry.path(), "")?;
+            count += 1;
+        }
+    }
+    Ok(count)
 }
