@@ -26,7 +26,7 @@
   const isUserBusy = () => {
     if (!live || query("dialog[open]")) return true;
     if (isShared) return false;
-    return (liveParts.length ? liveParts : [live]).some(isInUse);
+    return (liveParts.length ? liveParts : [live]).some((root) => isInUse(root) || query("input:focus", root) !== null);
   };
   /** @param {HTMLElement} root */
   const isInUse = (root) => {
@@ -34,7 +34,7 @@
     if (selection && !selection.isCollapsed && root.contains(selection.anchorNode)) return true;
     const edited = queryAll("input:not([type=hidden], [type=checkbox]), textarea", root)
       .some((f) => (f instanceof HTMLInputElement || f instanceof HTMLTextAreaElement) && f.value !== f.defaultValue);
-    return edited || query(":is(input, select, textarea):focus, .dragging, .mark input:checked, details[open] form", root) !== null;
+    return edited || query(":is(select, textarea):focus, .dragging, .mark input:checked, details[open] form", root) !== null;
   };
   const PAUSED = tr("Updates paused while you interact");
 
@@ -206,9 +206,10 @@
   /** @param {HTMLElement} shown @param {HTMLElement} fresh */
   const replaceSheet = (shown, fresh) => {
     const focused = query(":focus", shown);
+    fresh.prepend(...queryAll(".unconfirmed", shown));
     shown.replaceWith(fresh);
     if (!focused) return;
-    const same = queryAll(focused.tagName, fresh).find((element) => element.textContent === focused.textContent);
+    const same = queryAll(focused.tagName, fresh).find((element) => element.isEqualNode(focused));
     (same ?? query("[data-close]", fresh))?.focus({ preventScroll: true });
   };
   /** Updates an open dialog as its own page would be. The page behind it is not updated meanwhile.

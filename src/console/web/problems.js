@@ -22,7 +22,7 @@
       sheet.ariaBusy = null;
       sheet.querySelector("[role=alert]")?.remove();
       const textContent = `${tr("The change was not confirmed.")} ${error instanceof Error ? error.message : ""}`;
-      form.after(Object.assign(document.createElement("p"), { className: "note bad", role: "alert", textContent }));
+      form.after(Object.assign(document.createElement("p"), { className: "note bad unconfirmed", role: "alert", textContent }));
     }
   };
   addEventListener("submit", (e) => {

@@ -328,6 +328,7 @@ async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     let update = "dispatchEvent(new Event('elpis-reconnected'))";
     driver.click(".head a[data-dialog]").await;
     driver.wait_in("dialog .steps", "was sent").await;
+    driver.click("dialog .problem-note [name=note]").await;
     let offline = format!("const real = fetch; fetch = () => Promise.reject(); {update}; fetch = real");
     driver.run(&offline).await;
     driver.wait_in("dialog", "Updates failed").await;
@@ -335,8 +336,8 @@ async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     world.db.execute(&resolve).await.unwrap();
     driver.run(update).await;
     driver.wait_in("dialog .problem-meta", "Owner: admin").await;
-    let state = "return [document.activeElement.textContent, document.querySelector('dialog .note.bad')]";
-    assert_eq!(driver.run(state).await, json!(["Close", null]));
+    let state = "return [document.activeElement.name, document.querySelector('dialog .note.bad')]";
+    assert_eq!(driver.run(state).await, json!(["note", null]));
 
     driver.goto(&format!("https://{}/problems/55-{began}", world.listen)).await;
     driver.wait_in("main .steps", "Moved the backup").await;
