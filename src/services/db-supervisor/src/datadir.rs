@@ -229,6 +229,12 @@ pub(crate) fn create_private_dir(folder: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
+/// Makes everything on the file system of `dir` durable.
+pub(crate) async fn sync_file_system(dir: &Path) -> std::io::Result<()> {
+    let dir = fs::File::open(dir)?;
+    Ok(tokio::task::spawn_blocking(move || nix::unistd::syncfs(dir)).await??)
+}
+
 /// Runs a command to completion. On failure, the error includes the last lines of its output.
 pub(crate) async fn run_to_completion(
     what: &str,

@@ -12,7 +12,7 @@ use super::replay::RecoveryTarget;
 use super::verify::{RestoreError, ScratchServer};
 use super::with_timeout;
 use crate::Error;
-use crate::datadir::{DatabaseDir, user_name};
+use crate::datadir::{DatabaseDir, sync_file_system, user_name};
 use crate::seed::{POSITION_FILE, gtid_position};
 use crate::server::ServerProcess;
 use crate::sql::{connect, gtid_sequence, quoted};
@@ -162,6 +162,8 @@ pub async fn restore(
     let failed = |e| Error::File(format!("cannot write {}", staged.display()), e);
     std::fs::write(data.join(POSITION_FILE), position).map_err(failed)?;
     std::fs::rename(&data, &staged).map_err(failed)?;
+    // Once the restore is committed, this copy replaces the database even after a power failure.
+    sync_file_system(&staged).await.map_err(failed)?;
     Ok(RestoreOutcome { history, paused, key_notices: keys.recovery_notices(&stored_keys), follow_up })
 }
 

@@ -2,7 +2,7 @@
 //! series is no longer installed. An interrupted conversion resumes at the next start.
 
 use super::{RestartBackoff, Supervisor};
-use crate::datadir::{DatabaseDir, run_to_completion, user_name};
+use crate::datadir::{DatabaseDir, run_to_completion, sync_file_system, user_name};
 use crate::installation::Installation;
 use crate::series::{self, SERIES_FILE, TARGET_FILE};
 use crate::server::{ServerProcess, StartOptions};
@@ -143,9 +143,7 @@ impl Conversion {
         self.stop().await?;
         let failed = |e| Error::File(format!("cannot write to {}", data.display()), e);
         // MariaDB does not sync every definition that it has rewritten.
-        let dir = std::fs::File::open(&data).map_err(failed)?;
-        let synced = tokio::task::spawn_blocking(move || nix::unistd::syncfs(dir)).await;
-        synced.map_err(|error| failed(error.into()))?.map_err(|errno| failed(errno.into()))?;
+        sync_file_system(&data).await.map_err(failed)?;
         atomic_file::remove(&data.join(TARGET_FILE)).map_err(failed)
     }
 
