@@ -312,10 +312,10 @@ impl Supervisor {
         action
     }
 
-    /// Returns whether a hung server may be restarted. During a failover, a replica's relay log may be the only copy
-    /// of a commit, and on a full disk the server might not start again.
+    /// Returns whether a hung server may be restarted. A replica must have left the ack set, because its relay
+    /// log may otherwise be the only copy of a commit, and on a full disk the server might not start again.
     fn may_restart(&self, command: &SupervisorCommand) -> bool {
-        matches!(command, SupervisorCommand::Lead { .. } | SupervisorCommand::Follow { .. })
+        matches!(command, SupervisorCommand::Lead { .. } | SupervisorCommand::Follow { acks: false, .. })
             && !self.disk.was_recently_full()
     }
 

@@ -167,7 +167,7 @@ impl Supervisor {
         self.set_replication_policy(None, &BTreeSet::new());
         self.sql.execute("stopping replication", "STOP SLAVE").await?;
         let port = self.open_source_route(Some(primary)).await?;
-        if self.local.source.is_none() {
+        if self.local.source.is_none() && self.local.binlog_seq > self.local.applied_seq {
             self.sql.execute("setting the replication position", SET_POSITION_FROM_BINLOG).await?;
         }
         let id = replica_server_id(context.node);
