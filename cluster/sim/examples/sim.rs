@@ -72,8 +72,9 @@ fn main() -> ExitCode {
                         }
                         continue;
                     }
+                    let mode = if database { "--database " } else { "" };
                     println!(
-                        "{report}\n  replay: cargo run -p elpis-sim --example sim -- --seed {seed} --verbose"
+                        "{report}\n  replay: cargo run -p elpis-sim --example sim -- {mode}--seed {seed} --verbose"
                     );
                     failed.fetch_add(1, Ordering::SeqCst);
                     if expect_violation {
