@@ -238,9 +238,9 @@ fn check_port(dev: &DevCluster, program: &Path) {
     client.expect_error(&[], "SELECT 1", "connect to");
     set(dev, "--enabled yes --time-limit 2s --max-connections 20");
     dev.wait_until("the port opens", TIMEOUT, || client.run(&[], "SELECT 1").is_ok());
-    let values = "SET time_zone='+02:00'; SELECT 'grüß', NULL, 1.50, FROM_UNIXTIME(0), LENGTH(REPEAT('x', 70000)), name FROM tgroup LIMIT 1";
+    let values = "SET time_zone='+02:00'; SELECT 'grüß', NULL, 1.50, FROM_UNIXTIME(1), LENGTH(REPEAT('x', 70000)), name FROM tgroup LIMIT 1";
     let row = client.run(&[], values).unwrap();
-    assert!(row.starts_with("grüß\tNULL\t1.50\t1970-01-01 02:00:00\t70000\t"), "{row}");
+    assert!(row.starts_with("grüß\tNULL\t1.50\t1970-01-01 02:00:01\t70000\t"), "{row}");
     assert_eq!(client.run(&[], "SELECT REPEAT('x', 70000)").unwrap().len(), 70_000);
     let schemas = client.run(&[], "SHOW DATABASES").unwrap();
     assert!(schemas.lines().all(|name| name == "elpis_reporting" || name.ends_with("_schema")), "{schemas}");

@@ -118,3 +118,24 @@ async fn installs_and_repairs_the_views_once_the_admin_account_may() {
     install(&admin, &[], &consoles).await.unwrap();
     provision_accounts(&admin, &[], &[consoles[0].user.clone()]).await.unwrap();
 }
+
+/// MariaDB 11.8 returns NULL for `FROM_UNIXTIME(0)`, which would drop the module from a report of outdated values.
+#[tokio::test]
+async fn a_module_without_samples_has_times_in_1970() {
+    let db = TestDb::fresh().await.unwrap();
+    install(&db.endpoint(), &[], &[]).await.unwrap();
+    db.execute(
+        "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) VALUES (1, 1, 0, 'a'), (2, 1, 1, 'b'); \
+         INSERT INTO tmodule_state (id_agent_module, id_agent, sample_utimestamp, last_try) VALUES (1, 1, 0, 0), (2, 1, 9, 7)",
+    )
+    .await
+    .unwrap();
+    let times = format!(
+        "SET time_zone='+02:00'; SELECT CONCAT(timestamp, '|', last_try) FROM {}.tagent_status ORDER BY id_agent_module",
+        schema_name(&db.endpoint()).unwrap()
+    );
+    assert_eq!(
+        db.rows(&times).await.unwrap(),
+        ["1970-01-01 02:00:00|1970-01-01 02:00:00", "1970-01-01 02:00:09|1970-01-01 02:00:07"]
+    );
+}

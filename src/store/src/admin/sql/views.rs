@@ -4,6 +4,9 @@ use elpis_access::Preset;
 use elpis_i18n::Language;
 use elpis_monitor::channel::SERVICES;
 
+/// The Unix epoch in the session's time zone. MariaDB 11.8 returns NULL for `FROM_UNIXTIME(0)`.
+const EPOCH: &str = "FROM_UNIXTIME(1) - INTERVAL 1 SECOND";
+
 /// A view of the reporting schema.
 #[derive(Clone, Copy, Debug)]
 pub struct View {
@@ -42,6 +45,7 @@ impl View {
         let select = self
             .select
             .replace("{reporting}", &format!("`{schema}`"))
+            .replace("{epoch}", EPOCH)
             .replace("{languages}", &languages.join(" UNION ALL "))
             .replace("{presets}", &presets.join(" UNION ALL "))
             .replace("{channel_types}", &channel_types.join(" UNION ALL "));

@@ -63,8 +63,9 @@ SELECT id_agent_module, utimestamp, value AS data FROM tagent_data_inc
 -- tagent_data_string: Text samples. Filter by `id_agent_module` and `utimestamp`, which are the index.
 SELECT id_agent_module, utimestamp, data FROM tagent_data_string
 
--- tagent_status: The current state of each module. `status` is 0 for normal, 1 for critical, 2 for warning, 3 for unknown and 4 for not initialised.
-SELECT id_agent_status, id_agent_module, data, timestamp, status, id_agent, last_try, utimestamp, current_interval,
+-- tagent_status: The current state of each module. `status` is 0 for normal, 1 for critical, 2 for warning, 3 for unknown and 4 for not initialised. Until the first sample, `timestamp` and `last_try` are the Unix epoch.
+SELECT id_agent_status, id_agent_module, data, COALESCE(timestamp, {epoch}) AS timestamp, status, id_agent,
+  COALESCE(last_try, {epoch}) AS last_try, utimestamp, current_interval,
   running_by, last_execution_try, status_changes, last_status, last_status_change
 FROM tagent_status
 
