@@ -93,6 +93,16 @@ impl Task {
         Ok(())
     }
 
+    /// Waits until the task has work or is able to do it. Any other wait counts as part of a step, and is eventually
+    /// reported as hung.
+    pub async fn idle_until<T>(&self, ready: impl Future<Output = T>) -> T {
+        let Some(watchdog) = &self.watchdog else { return ready.await };
+        watchdog.suspend();
+        let output = ready.await;
+        watchdog.reset(Duration::ZERO);
+        output
+    }
+
     /// Returns whether all steps have failed for at least this long.
     pub fn has_failed_for(&self, time: Duration) -> bool {
         self.failing_since.is_some_and(|since| since.elapsed() >= time)

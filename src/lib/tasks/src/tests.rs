@@ -123,3 +123,11 @@ async fn a_hung_step_is_published_until_it_finishes_but_a_long_pause_is_not() {
     drop(cancelled);
     assert_eq!(*health.borrow(), "");
 }
+
+#[tokio::test]
+async fn waiting_for_work_is_not_a_hang_but_the_next_step_can_be() {
+    let (tasks, mut health) = tasks();
+    let task = tasks.start("work", INTERVAL).with_step_limit(Some(INTERVAL));
+    task.idle_until(timeout(INTERVAL * 10, health.changed())).await.unwrap_err();
+    timeout(TIMEOUT, health.wait_for(|text| text.contains("has not finished"))).await.unwrap().unwrap();
+}

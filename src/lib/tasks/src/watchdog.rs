@@ -19,14 +19,23 @@ struct Shared {
     health: Arc<Health>,
     purpose: &'static str,
     limit: Duration,
-    /// When the current or next step is overdue; `None` = it has been reported.
-    deadline: Mutex<Option<Instant>>,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The task waits for work, which may never come.
+    Idle,
+    /// The current or next step is overdue at this time.
+    Deadline(Instant),
+    /// The current step has been reported as hung.
+    Reported,
 }
 
 impl Watchdog {
     pub(crate) fn start(health: Arc<Health>, purpose: &'static str, limit: Duration) -> Watchdog {
-        let shared =
-            Arc::new(Shared { health, purpose, limit, deadline: Mutex::new(Some(Instant::now() + limit)) });
+        let state = Mutex::new(State::Deadline(Instant::now() + limit));
+        let shared = Arc::new(Shared { health, purpose, limit, state });
         let watched = Arc::clone(&shared);
         let timer = tokio::spawn(async move {
             loop {
@@ -38,31 +47,43 @@ impl Watchdog {
 
     /// Records that a step has finished, and that the next one starts within `pause`.
     pub(crate) fn reset(&self, pause: Duration) {
-        let Shared { health, purpose, limit, deadline } = &*self.shared;
-        if deadline.lock().replace(Instant::now() + pause + *limit).is_none() {
-            health.set(purpose, None);
-        }
+        self.shared.set_state(State::Deadline(Instant::now() + pause + self.shared.limit));
+    }
+
+    /// Reports nothing until the next reset.
+    pub(crate) fn suspend(&self) {
+        self.shared.set_state(State::Idle);
     }
 }
 
 impl Shared {
+    fn set_state(&self, state: State) {
+        if std::mem::replace(&mut *self.state.lock(), state) == State::Reported {
+            self.health.set(self.purpose, None);
+        }
+    }
+
     /// Reports an overdue step. Returns the time of the next check.
     fn check(&self) -> Instant {
-        let (mut deadline, now) = (self.deadline.lock(), Instant::now());
-        if deadline.take_if(|deadline| *deadline <= now).is_some() {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        if let State::Deadline(deadline) = *state {
+            if deadline > now {
+                return deadline;
+            }
+            *state = State::Reported;
             let minutes = self.limit.as_secs().div_ceil(60);
             let why =
                 format!("it has not finished within {minutes} min; restart the service if this persists");
             tracing::warn!(task = self.purpose, why, "a background task hangs");
             self.health.set(self.purpose, Some(why));
         }
-        deadline.unwrap_or(now + self.limit)
+        now + self.limit
     }
 }
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
         self.timer.abort();
-        self.reset(Duration::ZERO);
+        self.suspend();
     }
 }

@@ -257,10 +257,13 @@ async fn reject(app: &App, failure_key: &str, address: &str, user: Option<&str>,
 pub(crate) async fn track_usage(app: &App) {
     let mut task = app.tasks.start("record the use of API tokens", WRITE_INTERVAL);
     loop {
-        tokio::select! {
-            () = app.api_tokens.has_pending_uses.notified() => {}
-            () = tokio::time::sleep(EXPIRY_CHECK_INTERVAL) => {}
-        }
+        let used_or_due = async {
+            tokio::select! {
+                () = app.api_tokens.has_pending_uses.notified() => {}
+                () = tokio::time::sleep(EXPIRY_CHECK_INTERVAL) => {}
+            }
+        };
+        task.idle_until(used_or_due).await;
         // Uses stay pending until this node can write.
         while !app.db.can_write() {
             task.wait(Next::Interval).await;

@@ -37,7 +37,7 @@ pub(super) async fn run(app: &App, db: &SystemDb) {
         while !app.db.can_write() {
             // The tracker must also see the times without a lease.
             app.known_level();
-            sleep(WRITABLE_POLL_INTERVAL).await;
+            task.idle_until(sleep(WRITABLE_POLL_INTERVAL)).await;
         }
         let level = app.known_level();
         let result = run_once(app, db, level, must_check).await;

@@ -36,7 +36,7 @@ pub async fn save_counts(app: &App) {
     let (pending, mut task) =
         (app.state::<PendingCounts>(), app.tasks.start("count unsupported calls of api.php", WRITE_INTERVAL));
     loop {
-        pending.added.notified().await;
+        task.idle_until(pending.added.notified()).await;
         let counts = std::mem::take(&mut *pending.counts.lock());
         while let Err(error) = save(app, &counts).await {
             task.finish_step(Err(error)).await;

@@ -56,7 +56,7 @@ pub(super) async fn run(
         // A node without a lease may be reading an outdated copy of the database.
         let Some(store) = stores.borrow().clone().filter(|_| link.lease_guard().session_if_valid().is_some())
         else {
-            sleep(POLL_INTERVAL).await;
+            task.idle_until(sleep(POLL_INTERVAL)).await;
             continue;
         };
         let mut reads_routing = false;
