@@ -177,7 +177,9 @@ async fn every_item_has_the_same_contents_in_every_format() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn builder_edits_reports_within_the_users_groups() {
     let world = World::start().await;
-    setup(&world).await;
+    // On any weekday, web-2 was already monitored in the last week.
+    let since = setup(&world).await - 14 * DAY;
+    world.db.execute(&format!("INSERT INTO tstatus_change VALUES (3, {since}, 0)")).await.unwrap();
     let mut admin = WebClient::signed_in(&world).await;
     let csrf = input_value(&admin.get("/reports/new?copy=weekly-summary").await.text, "csrf");
     for (path, form, status) in [
