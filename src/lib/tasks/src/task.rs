@@ -96,11 +96,8 @@ impl Task {
     /// Waits until the task has work or is able to do it. Any other wait counts as part of a step, and is eventually
     /// reported as hung.
     pub async fn idle_until<T>(&self, ready: impl Future<Output = T>) -> T {
-        let Some(watchdog) = &self.watchdog else { return ready.await };
-        watchdog.suspend();
-        let output = ready.await;
-        watchdog.reset(Duration::ZERO);
-        output
+        let _suspended = self.watchdog.as_ref().map(Watchdog::suspend);
+        ready.await
     }
 
     /// Returns whether all steps have failed for at least this long.

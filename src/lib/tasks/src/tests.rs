@@ -131,3 +131,11 @@ async fn waiting_for_work_is_not_a_hang_but_the_next_step_can_be() {
     task.idle_until(timeout(INTERVAL * 10, health.changed())).await.unwrap_err();
     timeout(TIMEOUT, health.wait_for(|text| text.contains("has not finished"))).await.unwrap().unwrap();
 }
+
+#[tokio::test]
+async fn the_step_after_a_cancelled_wait_can_hang() {
+    let (tasks, mut health) = tasks();
+    let task = tasks.start("work", INTERVAL).with_step_limit(Some(INTERVAL));
+    timeout(INTERVAL, task.idle_until(std::future::pending::<()>())).await.unwrap_err();
+    timeout(TIMEOUT, health.wait_for(|text| text.contains("has not finished"))).await.unwrap().unwrap();
+}

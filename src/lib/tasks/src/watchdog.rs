@@ -50,9 +50,19 @@ impl Watchdog {
         self.shared.set_state(State::Deadline(Instant::now() + pause + self.shared.limit));
     }
 
-    /// Reports nothing until the next reset.
-    pub(crate) fn suspend(&self) {
+    /// Reports nothing until the guard is dropped.
+    pub(crate) fn suspend(&self) -> SuspendGuard<'_> {
         self.shared.set_state(State::Idle);
+        SuspendGuard(self)
+    }
+}
+
+#[must_use]
+pub(crate) struct SuspendGuard<'a>(&'a Watchdog);
+
+impl Drop for SuspendGuard<'_> {
+    fn drop(&mut self) {
+        self.0.reset(Duration::ZERO);
     }
 }
 
@@ -84,6 +94,6 @@ impl Shared {
 impl Drop for Watchdog {
     fn drop(&mut self) {
         self.timer.abort();
-        self.suspend();
+        self.shared.set_state(State::Idle);
     }
 }
