@@ -14,14 +14,15 @@ use elpis_test_devices::free_address;
 use futures_util::stream;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 
-/// Offset of the tests' cluster time from the machine's boot clock, in milliseconds. Boot time corresponds to
-/// 2026-01-01.
-const OFFSET_MS: i64 = 1_767_225_600_000;
+/// Thursday, 2026-01-01 00:00 UTC.
+const NEW_YEAR_MS: i64 = 1_767_225_600_000;
+/// Offset of the cluster time from the machine's boot clock. Every test starts at 02:20 on that day, whatever the uptime.
+static OFFSET_MS: LazyLock<i64> = LazyLock::new(|| NEW_YEAR_MS + 140 * 60_000 - boottime_ms());
 
 #[derive(Clone)]
 struct MockDaemon {
@@ -214,7 +215,7 @@ impl World {
 
     /// Returns the cluster time in Unix seconds.
     pub(crate) fn now(&self) -> i64 {
-        (boottime_ms() + OFFSET_MS) / 1000
+        (boottime_ms() + *OFFSET_MS) / 1000
     }
 
     /// Holds the console's time at the next whole second. Its clock runs between leases, and each lease sets it back.
@@ -222,7 +223,7 @@ impl World {
         let (frozen, shift_ms) = (self.now() + 1, self.clock_shift_ms.clone());
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(async move {
             loop {
-                *shift_ms.lock().unwrap() = frozen * 1000 - boottime_ms() - OFFSET_MS;
+                *shift_ms.lock().unwrap() = frozen * 1000 - boottime_ms() - *OFFSET_MS;
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }));
@@ -438,7 +439,7 @@ async fn watch(State(daemon): State<MockDaemon>, uri: axum::http::Uri) -> Body {
         let lease = Lease {
             session: 7,
             until_boot_ms: if has_lease { boottime_ms() + 1_000 } else { 0 },
-            cluster_offset_ms: OFFSET_MS + *daemon.clock_shift_ms.lock().unwrap(),
+            cluster_offset_ms: *OFFSET_MS + *daemon.clock_shift_ms.lock().unwrap(),
             term: 3,
             master: Some(1),
             level: *daemon.level.lock().unwrap(),
@@ -478,7 +479,7 @@ pub(crate) fn healthy_status() -> Value {
         "shards": {"total": 4096, "owned": 4096}, "moves": 0,
         "database": {"mode": "endpoint", "url": "mysql://localhost/x", "epoch": 1, "ready": true},
         "jobs": {"purge": "n1"},
-        "failovers": [{"node": "n3", "at": OFFSET_MS + 60_000, "detected_ms": 1104, "reassigned_ms": 1189,
+        "failovers": [{"node": "n3", "at": NEW_YEAR_MS + 60_000, "detected_ms": 1104, "reassigned_ms": 1189,
                        "first_result_ms": 1512, "moved": 1365, "missed": 2, "recorded_twice": 0, "reason": "silent"}],
         "warnings": [], "events": [],
     })
