@@ -75,12 +75,17 @@
     if (live) live.dataset.updatedAt = String(Date.now());
     setStatus(tr("Live"), false);
   };
-  /** Fetches the page's content, which may be an error message. @param {AbortSignal} [signal] */
-  const fetchContent = async (signal) => {
-    const response = await fetch(refreshUrl, { headers: { "x-live": "1" }, redirect: "manual", signal: signal ?? null });
+  /** Fetches a page without counting as the user's activity. @param {string} url @param {AbortSignal} [signal] */
+  const fetchUpdate = async (url, signal) => {
+    const response = await fetch(url, { headers: { "x-live": "1" }, redirect: "manual", signal: signal ?? null });
     // The session has ended, so go to the sign-in page, unless the page has a form that can hold unsaved text.
     const hasForm = liveParts.length > 0 && query("#live form :is(textarea, select, input:not([type=hidden]))") !== null;
     if (response.type === "opaqueredirect" && !hasForm) location.assign(location.pathname + location.search);
+    return response;
+  };
+  /** Fetches the page's content, which may be an error message. @param {AbortSignal} [signal] */
+  const fetchContent = async (signal) => {
+    const response = await fetchUpdate(refreshUrl, signal);
     // The share link has stopped working. Its data is removed first, because the reload may fail.
     if (isShared && response.status === 404 && !query('[data-error="404"]')) { live?.replaceChildren(); location.reload(); }
     // An error page does not contain the parts to update, and a wall screen keeps its data, marked as stale.
@@ -196,9 +201,9 @@
     history.replaceState(null, "", pageUrl);
   }
 
-  /** Fetches a dialog's page. Its update interval is 0 if it has none. @param {string} url @param {RequestInit} [options] */
-  const fetchSheet = async (url, options) => {
-    const page = new DOMParser().parseFromString(await (await fetch(url, options)).text(), "text/html");
+  /** Reads a dialog's page. Its update interval is 0 if it has none. @param {Response} response */
+  const readSheet = async (response) => {
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
     const sheet = query(".sheet", page);
     if (!sheet) throw new Error("the page contains no dialog");
     return { sheet, intervalMs: Number(query("#live", page)?.dataset.refresh ?? 0) * 1000 };
@@ -222,7 +227,7 @@
       const shown = query(".sheet", dialog);
       if (!shown || document.hidden || !isReplaceable(shown)) return;
       try {
-        const fresh = await fetchSheet(url, { headers: { "x-live": "1" }, redirect: "error", signal: AbortSignal.timeout(intervalMs) });
+        const fresh = await readSheet(await fetchUpdate(url, AbortSignal.timeout(intervalMs)));
         if (!isReplaceable(shown)) return;
         replaceSheet(shown, fresh.sheet);
         if (!fresh.intervalMs) stop();
@@ -237,7 +242,7 @@
   /** @param {string} url */
   const openDialog = async (url) => {
     try {
-      const { sheet, intervalMs } = await fetchSheet(url);
+      const { sheet, intervalMs } = await readSheet(await fetch(url));
       const dialog = document.createElement("dialog");
       dialog.append(sheet);
       dialog.setAttribute("aria-labelledby", query("h1", dialog)?.id ?? "");

@@ -328,6 +328,14 @@ async fn the_list_is_compact_and_yesterdays_outage_is_two_clicks_away() {
     let update = "dispatchEvent(new Event('elpis-reconnected'))";
     driver.click(".head a[data-dialog]").await;
     driver.wait_in("dialog .steps", "was sent").await;
+    driver.devtools("Network.clearBrowserCookies", json!({})).await;
+    driver.run(update).await;
+    driver.wait_in("button.main", "Sign in").await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_in("main .problem-owner", "Acknowledged by admin").await;
+
+    driver.click(".head a[data-dialog]").await;
+    driver.wait_in("dialog .steps", "was sent").await;
     driver.click("dialog .problem-note [name=note]").await;
     let offline = format!("const real = fetch; fetch = () => Promise.reject(); {update}; fetch = real");
     driver.run(&offline).await;
