@@ -77,8 +77,8 @@ clean-run:
 	@target/debug/elpis dev remove --dir $(DIR)
 # A cluster that this creates is deleted after a pass, because `make run` adds its demo data only to a new one.
 demo: dev-build
-	@exec target/debug/elpis dev demo --dir $(DIR)
-	@$(if $(wildcard $(DIR)),,target/debug/elpis dev remove --dir $(DIR))
+	@if [ -e $(DIR) ]; then exec target/debug/elpis dev demo --dir $(DIR); fi; \
+	  target/debug/elpis dev demo --dir $(DIR) && target/debug/elpis dev remove --dir $(DIR)
 check: setup
 	@scripts/test quick
 test: setup
