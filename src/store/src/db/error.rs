@@ -209,10 +209,12 @@ const PACKET_TOO_LARGE: u16 = 1153;
 const INCORRECT_VALUE: u16 = 1366;
 const DATA_TRUNCATED: u16 = 1265;
 
-/// Returns whether a server error means that the connection has ended, or that its server is not the primary at the moment.
+/// Returns whether a server error means that the connection has ended, or that only a new one can succeed.
 fn needs_new_connection(number: u16) -> bool {
     match number {
         KILLED | IDLE_TIMEOUT => true,
+        // The statement caches of all connections together have reached `max_prepared_stmt_count`. Closing this one makes room.
+        1461 => true,
         // The server is read-only. Managed services report that with any of these numbers.
         READ_ONLY | 1792 | 1836 => true,
         // The server has no Galera quorum, is shutting down, or is in offline mode.

@@ -80,6 +80,23 @@ async fn losing_all_connections_fails_no_write() {
 }
 
 #[tokio::test]
+async fn cached_statements_are_released_at_the_servers_limit() {
+    let db = TestDb::durable_with("--innodb-buffer-pool-size=32M").await.unwrap();
+    let store = Store::connect(&db.endpoint(), 1, Arc::new(|| Some(1))).await.unwrap();
+    store.config_revision().await.unwrap();
+    store.records::<NewsItem>().await.unwrap();
+    db.execute("SET GLOBAL max_prepared_stmt_count=2").await.unwrap();
+
+    let error = store.groups().await.unwrap_err();
+    assert!(error.number() == Some(1461) && error.is_transient(), "{error}");
+    // The server notices the closed connection a moment later.
+    let started = Instant::now();
+    while let Err(error) = store.groups().await {
+        assert!(started.elapsed() < Duration::from_secs(30), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_cancelled_read_frees_its_place_and_its_response_reaches_nobody() {
     let db = TestDb::fresh().await.unwrap();
     let store = full_pool(&db, 1).await;
