@@ -129,6 +129,7 @@ impl DatabaseDir {
     /// disk size in bytes, or 0 if unknown.
     ///
     /// The binary log cache holds a data server's batch, which would otherwise pass through a temporary file.
+    /// The limit on prepared statements lets every connection fill the store's cache of 200.
     fn render_config(&self, memory_mib: u32, disk: u64) -> String {
         let (data, tmp) = (self.data_dir(), self.path("tmp"));
         let redo_mib = (memory_mib / 4).clamp(48, 1024);
@@ -150,7 +151,8 @@ impl DatabaseDir {
              innodb-flush-log-at-trx-commit=1\ninnodb-buffer-pool-size={memory_mib}M\n\
              innodb-log-file-size={redo_mib}M\ninnodb-buffer-pool-dump-at-shutdown=0\n\
              innodb-buffer-pool-load-at-startup=0\ninnodb-autoextend-increment=8\ntransaction-isolation=READ-COMMITTED\n\
-             max-allowed-packet=64M\nmax-connections=400\nquery-cache-size=0\nperformance-schema=OFF\n",
+             max-allowed-packet=64M\nmax-connections=400\nmax-prepared-stmt-count=100000\n\
+             query-cache-size=0\nperformance-schema=OFF\n",
             data.display(),
             tmp.display(),
             self.socket().display(),

@@ -96,6 +96,8 @@ fn released_data_opens_and_responses_keep_their_fields() {
     let archived = checksum_query("history", "tagent_data", TABLE_CHECKSUMS[2].1, "utimestamp < 1796022240");
     assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5232217104502");
     assert_fields_remain(&dev, "releases/fields-f762465.txt");
+    // The server has this version's settings, with room for a full statement cache on every connection.
+    assert_eq!(run_sql(&dev, "gate", "SELECT @@max_prepared_stmt_count > 200 * @@max_connections"), "1");
 
     // The current version can read what the release has encrypted and signed.
     dev.run(&["audit", "verify"]);
