@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 pub(crate) enum Alert {
     /// Create a notification channel and default rules for critical modules, missing data and the cluster's warnings
     ///
-    /// Example: `elpis alert setup --email me@example.org --smtp-server smtp://mail.example.org:587`
+    /// Example: `elpis alert setup --email me@example.org --smtp-server smtp+starttls://mail.example.org:587`
     Setup {
         #[command(flatten)]
         settings: Settings<SetUpAlerts>,
