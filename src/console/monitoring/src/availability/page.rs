@@ -196,7 +196,7 @@ fn summary(report: &AvailabilityReport, clock: &ClusterClock) -> Markup {
                 div { dt { "Error budget" } dd {
                     @let budget = format_seconds(remaining_s.abs());
                     @if remaining_s < 0 { (budget) " over" } @else { (budget) " left" }
-                    small { "of " (format_seconds(budget_s)) }
+                    small { "allowed: " (format_seconds(budget_s)) }
                 } }
             }
             div { dt { "Outages" } dd { (metrics.outage_count) small { (format_seconds(metrics.down_s)) " down " (describe_durations(report)) } } }
