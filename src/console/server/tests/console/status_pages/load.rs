@@ -1,4 +1,4 @@
-//! Status pages with many visitors, many components and too much history.
+//! Status pages with many visitors, many components and unreadable history.
 
 use super::{HEALTHY, SHOP, post, start};
 use crate::downtimes::ok;
@@ -55,17 +55,19 @@ async fn the_most_pages_stay_current_without_rewriting_their_file() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unreadable_history_is_reported_while_the_states_stay_current() {
     let world = start().await;
-    let flap = format!(
-        "INSERT INTO tstatus_change SELECT 2, {}-seq, seq%2 FROM seq_0_to_1000000",
-        world.now() - 10 * 86_400
+    // The store cannot decode this status, and reads it only for the past days.
+    let at = world.now() - 10 * 86_400;
+    let damage = format!(
+        "ALTER TABLE tstatus_late MODIFY status SMALLINT UNSIGNED NOT NULL; \
+         INSERT INTO tstatus_late VALUES (2, {at}, {at}+60, 1000)"
     );
-    world.db.execute(&flap).await.unwrap();
+    world.db.execute(&damage).await.unwrap();
     ok(&world, "POST", "status-pages", json!({ "name": "load", "components": ["web-1/=load<b>"] })).await;
     wait_until("the failure is reported", async || {
         world.task_error().contains("the past days are out of date")
     })
     .await;
     WebClient::open(&world).await.wait_for("/status/load", HEALTHY).await;
-    world.db.reconfigure("TRUNCATE tstatus_change").await.unwrap();
+    world.db.reconfigure("TRUNCATE tstatus_late").await.unwrap();
     wait_until("the task has recovered", async || !world.task_error().contains("status pages")).await;
 }
