@@ -10,6 +10,13 @@ pub(crate) fn key(context: &str, text: &str) -> String {
     format!("{context}\u{4}{text}")
 }
 
+/// Returns the name of a PO file's language, without parsing the file's other entries.
+pub(crate) fn language_name(file: &[u8]) -> Option<&str> {
+    let (_, entry) = str::from_utf8(file).ok()?.split_once("\nmsgctxt \"name of this language\"")?;
+    let name = entry.lines().find_map(|line| line.strip_prefix("msgstr "))?.trim().trim_matches('"');
+    (!name.is_empty()).then_some(name)
+}
+
 #[derive(Debug)]
 pub(crate) struct Catalog {
     /// The plural forms of each message, or its only translation.

@@ -1,6 +1,6 @@
 //! The installed languages, and the one that the running code writes in.
 
-use crate::catalog::Catalog;
+use crate::catalog::{self, Catalog};
 use crate::tr_in;
 use std::cell::Cell;
 use std::fmt;
@@ -12,6 +12,7 @@ const MAX_PREFERENCES: usize = 32;
 struct Installed {
     code: String,
     file: &'static [u8],
+    name: OnceLock<Option<&'static str>>,
     /// Parsed on first use, because most processes never translate.
     catalog: OnceLock<Option<Catalog>>,
 }
@@ -26,7 +27,7 @@ thread_local! {
 pub fn install(files: &[(&str, &'static [u8])]) {
     let read = |&(path, file): &(&str, &'static [u8])| {
         let code = path.strip_prefix("po/")?.strip_suffix(".po")?.replace('_', "-");
-        Some(Installed { code, file, catalog: OnceLock::new() })
+        Some(Installed { code, file, name: OnceLock::new(), catalog: OnceLock::new() })
     };
     INSTALLED.get_or_init(|| files.iter().filter_map(read).collect());
 }
@@ -78,9 +79,15 @@ impl Language {
         self.0.map_or("en", |installed| &installed.code)
     }
 
-    /// Returns the language's name in that language.
+    /// Returns the language's name in that language, or its tag if the catalogue has none.
+    ///
+    /// It does not parse the catalogue, because settings are validated in database transactions, which must not pause.
     pub fn name(self) -> &'static str {
-        self.with(|| tr_in("name of this language", "English"))
+        match self.0 {
+            Some(one) => one.name.get_or_init(|| catalog::language_name(one.file)).unwrap_or(self.code()),
+            // The call adds the entry to the catalogues.
+            None => self.with(|| tr_in("name of this language", "English")),
+        }
     }
 
     /// Returns the language of the enclosing [`Language::with`] or [`Language::scope`]. Spawned tasks start in English.
@@ -120,7 +127,7 @@ impl Language {
     }
 
     pub(crate) fn catalog(self) -> Option<&'static Catalog> {
-        let Installed { code, file, catalog } = self.0?;
+        let Installed { code, file, catalog, .. } = self.0?;
         let report =
             |error: &String| tracing::error!(code, error, "cannot read a translation; using English");
         catalog.get_or_init(|| Catalog::parse(file).inspect_err(report).ok()).as_ref()

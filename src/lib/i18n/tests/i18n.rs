@@ -53,7 +53,10 @@ fn language(code: &str) -> Language {
     let entries =
         SPANISH.iter().map(|(id, text)| format!("\n#. pattern\nmsgid \"{id}\"\nmsgstr \"{text}\"\n"));
     let spanish = file("nplurals=2; plural=(n != 1);", &(String::from_iter(entries) + MORE_SPANISH));
-    let damaged = file("nplurals=2; plural=(n !! 1);", MORE_SPANISH);
+    let damaged = file(
+        "nplurals=2; plural=(n !! 1);",
+        &MORE_SPANISH.replace("Español", "Português").replace('\n', "\r\n"),
+    );
     elpis_i18n::install(&[
         ("po/es.po", spanish),
         ("po/pl.po", file(POLISH_RULE, "")),
@@ -166,6 +169,15 @@ fn chooses_the_preferred_language() {
         assert_eq!(Language::parse(input), Ok(spanish));
     }
     assert!(Language::parse("fr").unwrap_err().ends_with("en, es, pl, pt-BR"));
+}
+
+#[test]
+fn a_name_is_read_without_parsing_the_catalogue() {
+    // The Portuguese catalogue cannot be parsed, and the Polish one has no name.
+    assert_eq!(
+        ["en", "es", "pt", "pl"].map(|code| language(code).name()),
+        ["English", "Español", "Português", "pl"]
+    );
 }
 
 #[test]
