@@ -18,13 +18,14 @@ pub const CLUSTER_MUTANTS: [&str; 12] = [
 ];
 
 /// The names of the mutants for the database replication group.
-pub const DATABASE_MUTANTS: [&str; 6] = [
+pub const DATABASE_MUTANTS: [&str; 7] = [
     "stop-slave-before-promotion",
     "promotion-without-a-member",
     "restarted-acker-counts",
     "gate-before-fence",
     "heirs-before-proof",
     "hanging-primary-stays",
+    "failover-without-successor",
 ];
 
 /// Returns whether `ELPIS_PLANTED_BUG` enables the named mutant.

@@ -4,8 +4,8 @@
 //! A seed is a sequence of random steps: replication advances by one transaction, a supervisor takes one
 //! action, a report or command is delayed or lost, the leader plans, or a client writes. Faults kill, pause
 //! or shut down servers, kill nodes, cut links, and depose leaders without their knowledge. Finally all
-//! faults are cleared. Raft is modelled as a single register here; the rest of this crate simulates Raft
-//! itself.
+//! faults are cleared, and once the group has recovered, all replicas hang. Raft is modelled as a single
+//! register here; the rest of this crate simulates Raft itself.
 
 mod faults;
 mod supervisor;
@@ -22,6 +22,8 @@ const NODES: usize = 3;
 /// Number of random steps with faults, and after the faults are cleared.
 const FAULT_STEPS: u64 = 6_000;
 const RECOVERY_STEPS: u64 = 12_000;
+/// The time within which a primary without working replicas must accept writes again.
+const ALONE_TIMEOUT_MS: i64 = 30_000;
 /// Duration of a step, in milliseconds.
 const STEP_MS: i64 = 20;
 /// Offset of the row ids that supervisors write.
@@ -138,6 +140,7 @@ pub fn run(seed: u64, verbose: bool) -> Report {
     sim.heal();
     sim.run_steps(RECOVERY_STEPS);
     sim.check_final_state();
+    sim.check_primary_continues_alone();
     sim.report.acknowledged = sim.servers.acknowledged().count();
     sim.report
 }
@@ -274,6 +277,27 @@ impl Sim {
             && !self.group.failing_over
             && self.group.ack_set.len() == self.copies - 1
             && !self.group.failover_candidates().is_empty()
+    }
+
+    /// Checks that writes resume while all replicas hang, even if the primary's server has to be restarted first.
+    fn check_primary_continues_alone(&mut self) {
+        let primary = node_index(self.group.primary);
+        for node in (0..NODES).filter(|node| *node != primary) {
+            self.servers.pause(node, true);
+        }
+        if self.rng.chance(50) {
+            self.servers.kill(primary);
+        }
+        let (deadline, last_row) = (self.now_ms + ALONE_TIMEOUT_MS, self.rows);
+        while self.report.violations.is_empty() {
+            self.run_steps(50);
+            if self.servers.acknowledged().any(|row| row > last_row && row < SUPERVISOR_ROW_BASE) {
+                return self.check_no_lost_rows("without replicas");
+            }
+            if self.now_ms >= deadline {
+                self.violation(&format!("no write succeeds while the replicas hang: {:?}", self.group));
+            }
+        }
     }
 
     fn check_final_state(&mut self) {

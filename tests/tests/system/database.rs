@@ -88,12 +88,9 @@ async fn one_two_and_three_nodes() {
     let outage = cluster.wait_for_write(started, Duration::from_secs(20)).await.unwrap();
     println!("only server killed: writes resumed after {outage:?}");
 
-    // The server hangs long enough to fail over to itself. A node that joins later gets a copy that includes
-    // its replication position.
+    // The server has failed over to itself. A node that joins later gets a copy that includes its replication
+    // position.
     let epoch = status["database"]["epoch"].as_u64();
-    cluster.signal("n1", "mariadbd", nix::sys::signal::Signal::SIGSTOP).unwrap();
-    tokio::time::sleep(Duration::from_secs(4)).await;
-    let _ = cluster.signal("n1", "mariadbd", nix::sys::signal::Signal::SIGCONT);
     let has_new_epoch = |status: &serde_json::Value| {
         status["database"]["epoch"].as_u64() > epoch && status["database"]["failing_over"] == false
     };

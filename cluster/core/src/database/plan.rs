@@ -1,5 +1,6 @@
 //! Plans the next Raft entry for a database replication group and the command for each database supervisor.
 
+mod candidates;
 mod conversion;
 mod disk;
 mod handover;
@@ -50,6 +51,9 @@ const CANDIDATE_START_DELAY_MS: i64 = 120_000;
 /// How long a failover waits for all candidates to freeze before it promotes the old primary again, provided
 /// that the old primary reports.
 const FREEZE_TIMEOUT_MS: i64 = 3_000;
+
+/// The name of the condition that leads to single mode.
+const NO_ACKNOWLEDGEMENTS: &str = "no acknowledgements";
 
 /// The state that a database supervisor should bring about. Commands are repeated, and a supervisor follows
 /// the latest one it has received.
@@ -239,16 +243,10 @@ impl Planner {
     ) {
         let (epoch, primary, candidates) = (group.epoch + 1, group.primary, group.failover_candidates());
         let frozen_report = |node: &NodeId| {
-            current.get(node).copied().filter(|report| {
-                // A replica that has stopped applying would never reach the end of what it received.
-                let is_applying = report.local.sql || report.local.applied_seq >= report.local.received();
-                report.local.up && report.memory.frozen == Some(epoch) && is_applying
-            })
+            let report = current.get(node).copied();
+            report.filter(|report| report.memory.frozen == Some(epoch) && candidates::is_applying(report))
         };
-        // A replica that has restarted since has lost transactions that it had received.
-        let is_complete =
-            |report: &MemberReport| report.memory.complete || mutants::on("restarted-acker-counts");
-        let is_frozen = |node: &NodeId| frozen_report(node).is_some_and(is_complete);
+        let is_frozen = |node: &NodeId| frozen_report(node).is_some_and(candidates::is_complete);
         let frozen: BTreeSet<NodeId> = candidates.iter().copied().filter(is_frozen).collect();
         let enough =
             frozen == candidates || (mutants::on("promotion-without-a-member") && !frozen.is_empty());
@@ -383,10 +381,10 @@ impl Planner {
         let full =
             primary_report.is_some_and(|primary_report| primary_report.local.disk_level == DiskLevel::Full);
         let stuck = full && disk::candidates_with_more_space(group, current).next().is_none();
-        // Without a candidate, the primary would replace itself. That would drop all connections and not
-        // restore writes any sooner.
-        let has_successor = !group.failover_candidates().is_empty() && !stuck;
+        let can_promote = candidates::can_promote(group, current);
+        let has_successor = can_promote && !stuck;
         let (stalled, not_open) = (stalled && has_successor, not_open && has_successor);
+        let isolated = isolated && can_promote;
         let is_leaving = leaving.contains(&primary);
         let conversion = self.conversion_step(group, current, now_ms);
         let is_last_to_convert = conversion == conversion::Step::HandOver;
@@ -514,7 +512,14 @@ impl Planner {
         }
         let single_mode_delay_ms =
             if group.members.len() <= 2 { PAIR_SINGLE_MODE_DELAY_MS } else { SINGLE_MODE_DELAY_MS };
-        if self.condition_duration_ms(primary, "no acknowledgements", alone, now_ms) >= single_mode_delay_ms {
+        // Once the wait has begun, a restart of the primary's server does not interrupt it.
+        let was_waiting = self.condition_since.contains_key(&(primary, NO_ACKNOWLEDGEMENTS));
+        let waiting = primary_report
+            .filter(|report| alone && (was_waiting || candidates::has_begun_to_wait(group, report)));
+        let waited = self.condition_duration_ms(primary, NO_ACKNOWLEDGEMENTS, waiting.is_some(), now_ms);
+        if waited >= single_mode_delay_ms
+            && waiting.is_some_and(|report| candidates::may_continue_alone(group, report))
+        {
             entries.push(Entry::Single { epoch });
         }
         evicting.extend(self.evicting.iter().filter(|node| group.ack_set.contains(node)));

@@ -15,11 +15,12 @@ impl Sim {
     pub(super) fn observe(&self, node: usize) -> ServerStatus {
         let server = self.servers.get(node);
         let primary = self.servers.get(node_index(self.group.primary));
+        let is_probed = self.nodes[node].memory.leading.is_some();
         ServerStatus {
             up: server.up,
             responsive: server.up && server.is_responsive(),
             instance: self.nodes[node].instance,
-            writable: server.is_responsive() && !server.read_only && !server.stuck(),
+            writable: server.is_responsive() && !(is_probed && (server.read_only || server.stuck())),
             commits_stuck: server.stuck(),
             read_only: server.read_only,
             semi_master: server.semi_master,

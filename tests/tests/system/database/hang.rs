@@ -9,8 +9,8 @@ use sqlx::{Connection, Executor};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Timeout for recovery from a hang: 3 s to detect it, 2 s until the primary is to be replaced, 3 s in which
-/// the dead candidate may return, and a server start.
+/// Timeout for recovery from a hang: 3 s to detect it, 4 s until the primary is killed, 3 s in which the dead
+/// candidate may return, and a server start.
 const HANG_RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time after which the tests consider a statement blocked.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -144,6 +144,31 @@ async fn restarts_a_hung_replica_and_a_hung_primary_without_a_successor() {
     cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();
     assert_restarted(&cluster, &replica);
     assert_restarted(&cluster, &primary);
+    cluster.verify().await.unwrap();
+}
+
+/// The account change hides that the primary is only waiting, so it is restarted. Its fence is then not acknowledged
+/// either, which must not start one failover after another.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "two minutes: make test-faults"]
+async fn restarted_primary_continues_alone_while_both_replicas_hang() {
+    let cluster = start_cluster(3).await;
+    let (primary, replicas) = (cluster.primary().await.unwrap(), cluster.ack_set().await.unwrap());
+    let epoch = cluster.status().await.unwrap()["database"]["epoch"].as_u64().unwrap();
+    let mut server = cluster.connect_to_server(&primary).await.unwrap();
+    for replica in &replicas {
+        cluster.signal(replica, "mariadbd", SIGSTOP).unwrap();
+    }
+    let started = Instant::now();
+    let change = timeout(STATEMENT_TIMEOUT, server.execute("CREATE OR REPLACE USER late@localhost")).await;
+    assert!(change.is_err(), "the change did not wait: {change:?}");
+    cluster.wait_for_write(Instant::now(), RECOVERY_TIMEOUT).await.unwrap();
+    println!("writes resumed after {:?}", started.elapsed());
+    wait_until_synchronous(&cluster, 3).await;
+    assert_eq!(cluster.status().await.unwrap()["database"]["epoch"], epoch + 1, "{}", cluster.logs());
+    for node in replicas.iter().chain([&primary]) {
+        assert_restarted(&cluster, node);
+    }
     cluster.verify().await.unwrap();
 }
 

@@ -30,6 +30,12 @@ pub(super) struct TestCluster {
     pub(super) disk_levels: BTreeMap<NodeId, DiskLevel>,
     /// Whether the primary's write probe succeeds.
     pub(super) writable: bool,
+    /// Whether the primary's fence has been acknowledged, so that its database proxy is open.
+    pub(super) open: bool,
+    /// Whether the primary's server is set to wait for acknowledgements.
+    pub(super) semi_master: bool,
+    /// The replicas that have not caught up since their servers were restarted.
+    pub(super) restarted: BTreeSet<NodeId>,
     /// The replicas that can reach the primary.
     pub(super) connected: BTreeSet<NodeId>,
     /// The nodes whose servers respond.
@@ -51,6 +57,9 @@ impl TestCluster {
             planner: Planner::default(),
             disk_levels: (2..).zip(disk_levels).collect(),
             writable: true,
+            open: true,
+            semi_master: true,
+            restarted: BTreeSet::new(),
             connected: [2, 3, 4].into(),
             responsive: [2, 3, 4].into(),
             leaving: BTreeSet::new(),
@@ -64,7 +73,8 @@ impl TestCluster {
     pub(super) fn report(&self, node: NodeId, seq: u64) -> MemberReport {
         let epoch = self.group.epoch + u64::from(self.group.failing_over);
         let is_primary = node == self.group.primary && !self.group.failing_over;
-        let is_frozen = self.group.failing_over && node != self.group.primary;
+        let is_frozen =
+            self.group.failing_over && node != self.group.primary && self.responsive.contains(&node);
         let local = ServerStatus {
             // The old primary is killed before the new one opens.
             up: !(self.group.failing_over && node == self.group.primary),
@@ -72,6 +82,7 @@ impl TestCluster {
             instance: 1,
             writable: is_primary && self.writable,
             read_only: !is_primary,
+            semi_master: is_primary && self.semi_master,
             source: (!is_primary).then_some(self.group.primary),
             io: !is_primary && self.connected.contains(&node),
             sql: !is_primary,
@@ -88,11 +99,11 @@ impl TestCluster {
         };
         let memory = SupervisorState {
             instance: 1,
-            complete: true,
+            complete: !self.restarted.contains(&node),
             frozen: is_frozen.then_some(epoch),
             detached: is_frozen.then_some(epoch),
-            leading: is_primary.then_some(epoch),
-            fenced: is_primary.then_some(epoch),
+            leading: (is_primary && self.open).then_some(epoch),
+            fenced: (is_primary && self.open).then_some(epoch),
             synced: true,
             dropped: match self.commands.get(&node) {
                 Some(SupervisorCommand::Lead { blocked, .. }) if self.group.target_series.is_some() => {
