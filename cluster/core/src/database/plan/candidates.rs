@@ -84,7 +84,7 @@ mod tests {
         let faults: [(&str, Fault); 3] = [
             ("its probe fails", |world| world.writable = false),
             ("it does not start", |world| {
-                (world.open, world.writable, world.semi_master) = (false, false, false)
+                (world.open, world.writable, world.semi_master) = (false, false, false);
             }),
             ("its disk is full", |world| {
                 world.open = false;
