@@ -374,6 +374,7 @@ impl Leader {
 
     fn expire_leases(&mut self, now: &LeaderContext<'_>, now_ms: i64) -> Vec<Command> {
         let mut expired = Vec::new();
+        self.granter.begin_scan(now.boot_ms);
         for (id, node) in now.state.members() {
             if id == self.me || !node.is_live() {
                 continue;

@@ -73,6 +73,11 @@ impl LeaseTimings {
         (self.renew_ms / 2).min(50)
     }
 
+    /// Returns the silence after which a node no longer counts as requesting a lease.
+    fn renewal_timeout_ms(&self) -> i64 {
+        (2 * self.renew_ms).max(MIN_RENEWAL_TIMEOUT_MS)
+    }
+
     /// Returns the time after the leader's response at which a grant has certainly expired.
     #[must_use]
     pub const fn expired_after_ms(&self) -> i64 {
@@ -272,6 +277,8 @@ struct Peer {
     up: Option<(u64, i64)>,
     /// Whether the node came up under this leader.
     came_up_this_term: bool,
+    /// When the leader's first interruption since the last grant ended.
+    resumed_ms: Option<i64>,
 }
 
 /// The granting side of the lease protocol, for one term of one leader.
@@ -289,6 +296,8 @@ pub struct LeaseGranter {
     ending: BTreeSet<(NodeId, u64)>,
     /// Whether all nodes that were live when this leader was elected have been registered.
     initial_scan_done: bool,
+    /// When this leader last looked for expired leases.
+    last_scan_ms: Option<i64>,
 }
 
 /// The part of a node's replicated state that [`LeaseGranter`] needs.
@@ -310,6 +319,7 @@ impl LeaseGranter {
             peers: BTreeMap::new(),
             ending: BTreeSet::new(),
             initial_scan_done: false,
+            last_scan_ms: None,
         }
     }
 
@@ -382,7 +392,7 @@ impl LeaseGranter {
         if renewal.applied_index < session_state.up_index {
             return Err("the node has not caught up with the log yet");
         }
-        peer.last_grant_ms = Some(now);
+        (peer.last_grant_ms, peer.resumed_ms) = (Some(now), None);
         Ok(())
     }
 
@@ -407,7 +417,7 @@ impl LeaseGranter {
             return false;
         };
         let peer = self.peers.get(&node).copied().unwrap_or_default();
-        let renewal_timeout_ms = (2 * self.election_delay.renew_ms).max(MIN_RENEWAL_TIMEOUT_MS);
+        let renewal_timeout_ms = self.election_delay.renewal_timeout_ms();
         let up = peer.up.map_or(elected, |(_, at)| at);
         let since_seen = now - peer.last_renewal_ms.unwrap_or(elected);
         if mutants::on("no-lease-wait") && since_seen > renewal_timeout_ms {
@@ -431,12 +441,27 @@ impl LeaseGranter {
         // the election has already had that time.
         let in_grace_period = peer.came_up_this_term && now <= up + self.election_delay.expired_after_ms();
         let refused = peer.up.is_some_and(|(session, _)| self.ending.contains(&(node, session)));
+        if !refused && peer.resumed_ms.is_some_and(|at| now <= at + self.election_delay.expired_after_ms()) {
+            return false;
+        }
         // A node that sends renewals but cannot be granted a lease is catching up. The time allowed for that
         // is limited too.
         over && (refused
             || (since_seen > renewal_timeout_ms && !in_grace_period)
             || now
                 > peer.last_grant_ms.unwrap_or(elected).max(up) + 4 * self.election_delay.expired_after_ms())
+    }
+
+    /// Records that the leader looks for expired leases. If it was stalled or had no quorum since the last time, no
+    /// node could renew, so each gets one lease duration to do so. That happens once between two grants, so that
+    /// repeated interruptions do not hide a failure.
+    pub fn begin_scan(&mut self, now: i64) {
+        let previous = self.last_scan_ms.replace(now);
+        if previous.is_some_and(|at| now - at > self.election_delay.renewal_timeout_ms()) {
+            for peer in self.peers.values_mut().filter(|peer| peer.last_grant_ms.is_some()) {
+                peer.resumed_ms.get_or_insert(now);
+            }
+        }
     }
 
     /// Records that the node is live in this session. Its time to request a first grant starts at the first

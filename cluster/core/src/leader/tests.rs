@@ -125,6 +125,34 @@ fn unresponsive_node_loses_session_and_shards_in_one_entry() {
 }
 
 #[test]
+fn nodes_have_time_to_renew_after_the_leader_was_interrupted() {
+    for interruption_ms in [1_400, 3_000, 60_000] {
+        let mut cluster = TestCluster::new(3);
+        cluster.run(3_000, &[2, 3, 4]);
+        cluster.now += interruption_ms;
+        cluster.run(1_000, &[2]);
+        cluster.run(500, &[2, 3]);
+        assert_eq!(cluster.state.failovers, [], "after {interruption_ms} ms");
+        cluster.run(200, &[2, 3]);
+        let failed: Vec<NodeId> = cluster.state.failovers.iter().map(|failover| failover.node).collect();
+        assert_eq!(failed, [4], "after {interruption_ms} ms");
+    }
+}
+
+#[test]
+fn repeated_interruptions_of_the_leader_do_not_hide_a_failure() {
+    let mut cluster = TestCluster::new(3);
+    cluster.run(3_000, &[2, 3, 4]);
+    for _ in 0..3 {
+        cluster.now += 1_000;
+        cluster.run(50, &[2]);
+        cluster.run(50, &[2, 3]);
+    }
+    let failed: Vec<NodeId> = cluster.state.failovers.iter().map(|failover| failover.node).collect();
+    assert_eq!(failed, [4]);
+}
+
+#[test]
 fn move_waits_for_owner_and_aborts_on_timeout() {
     let mut cluster = TestCluster::new(2);
     cluster.run(1_000, &[2, 3]);
