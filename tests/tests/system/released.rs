@@ -3,6 +3,7 @@
 mod conversion_faults;
 mod format_2;
 mod format_3;
+mod format_4;
 #[path = "../../releases/held.rs"]
 mod held;
 
@@ -254,11 +255,13 @@ fn collect_fields(value: &Value, path: &str, into: &mut BTreeSet<String>) {
 impl DevCluster {
     /// Unpacks the cluster directory that a released version created, without starting anything.
     pub(crate) fn from_release(commit: &str) -> DevCluster {
-        let dev = DevCluster::empty();
+        let mut dev = DevCluster::empty();
         let archive = root().join(format!("tests/releases/{commit}.tar.zst"));
         let mut tar = Command::new("tar");
         tar.args(["--zstd", "--strip-components=1", "-xf"]).arg(archive).arg("-C").arg(dev.dir());
         assert!(tar.status().unwrap().success());
+        // A release's directory has the ports of the one that it was made from.
+        dev.lock_ports();
         dev
     }
 }

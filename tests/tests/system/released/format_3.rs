@@ -72,13 +72,31 @@ const TABLE_CHECKSUMS: &[(&str, &str, &str, &str)] = &[
     ("ttrap", "id_trap, source, oid, variables", "1", "1 106528294"),
 ];
 
+fn assert_archived_samples(dev: &DevCluster) {
+    let archived = checksum_query("history", "tagent_data", TABLE_CHECKSUMS[2].1, "utimestamp < 1796022240");
+    assert_eq!(run_sql(dev, "history/gate", &archived), "2420 5232217104502");
+}
+
+/// Asserts that both databases have the release's rows, and that the current version accepts its audit log.
+pub(super) fn assert_is_whole(dev: &DevCluster) {
+    assert_checksums(dev, TABLE_CHECKSUMS);
+    dev.wait_for_json("the history database is reachable", TIMEOUT * 2, &["history", "status"], |status| {
+        status["reachable"] == true
+    });
+    assert_archived_samples(dev);
+    dev.wait_until("the audit log is verified", TIMEOUT * 3, || {
+        let (is_verified, output) = dev.try_run(&["audit", "verify"]);
+        assert!(
+            is_verified || output.contains("not been sealed since the database was recovered"),
+            "{output}"
+        );
+        is_verified
+    });
+}
+
 #[test]
 fn released_backup_restores() {
-    let dev = restore_backup("f762465");
-    assert_checksums(&dev, TABLE_CHECKSUMS);
-    let archived = checksum_query("history", "tagent_data", TABLE_CHECKSUMS[2].1, "utimestamp < 1796022240");
-    assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5232217104502");
-    dev.run(&["audit", "verify"]);
+    assert_is_whole(&restore_backup("f762465"));
 }
 
 #[test]
@@ -89,18 +107,12 @@ fn released_data_opens_and_responses_keep_their_fields() {
     dev.wait_until("the retention of traps is extended", TIMEOUT, || {
         dev.try_run(&["trap", "settings", "set", "--retention-days", "3650"]).0
     });
-    assert_checksums(&dev, TABLE_CHECKSUMS);
-    dev.wait_for_json("the history database is reachable", TIMEOUT * 2, &["history", "status"], |status| {
-        status["reachable"] == true
-    });
-    let archived = checksum_query("history", "tagent_data", TABLE_CHECKSUMS[2].1, "utimestamp < 1796022240");
-    assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5232217104502");
+    assert_is_whole(&dev);
     assert_fields_remain(&dev, "releases/fields-f762465.txt");
     // The server has this version's settings, with room for a full statement cache on every connection.
     assert_eq!(run_sql(&dev, "gate", "SELECT @@max_prepared_stmt_count > 200 * @@max_connections"), "1");
 
-    // The current version can read what the release has encrypted and signed.
-    dev.run(&["audit", "verify"]);
+    // The current version can read what the release has encrypted.
     dev.run(&["secret", "decrypt", "--yes"]);
     dev.wait_until("the credential is decrypted", TIMEOUT, || {
         run_sql(&dev, "gate", "SELECT secret FROM elpis.tcredential") == "fixture-community"
@@ -113,5 +125,5 @@ fn released_data_opens_and_responses_keep_their_fields() {
         sql("SELECT value FROM history.tconfig WHERE token='sample_layout'") == "blocks"
             && sql("SELECT COUNT(*) FROM history.tsample_row") == "0"
     });
-    assert_eq!(run_sql(&dev, "history/gate", &archived), "2420 5232217104502");
+    assert_archived_samples(&dev);
 }

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use std::cell::Cell;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -28,6 +29,8 @@ fn poll_interval(waited: Duration) -> Duration {
 /// A development cluster. It is stopped when the test ends, even after a panic.
 pub(crate) struct DevCluster {
     dir: tempfile::TempDir,
+    /// Released after the cluster has stopped.
+    ports_lock: Option<File>,
 }
 
 impl DevCluster {
@@ -81,7 +84,16 @@ impl DevCluster {
 
     /// Creates the directory without starting anything.
     pub(crate) fn empty() -> DevCluster {
-        DevCluster { dir: tempfile::tempdir().unwrap() }
+        DevCluster { dir: tempfile::tempdir().unwrap(), ports_lock: None }
+    }
+
+    /// Waits until no other test uses the ports that are stored in this directory, and reserves them.
+    pub(crate) fn lock_ports(&mut self) {
+        let ports: Value = serde_json::from_str(&self.read("ports.json")).unwrap();
+        let name = format!("elpis-port-{}.lock", ports["nodes"][0]["cluster"]);
+        let file = File::create(std::env::temp_dir().join(name)).unwrap();
+        file.lock().unwrap();
+        self.ports_lock = Some(file);
     }
 
     pub(crate) fn dir(&self) -> &Path {
