@@ -162,7 +162,7 @@ pub(crate) async fn run(
         true => "of the node that runs the primary database",
         false => "(one third each: master, other node, paused for 4 s)",
     };
-    let (reassign_p95, write_p95) = if is_fast { (1.0, 1.5) } else { (2.5, 3.5) };
+    let (reassign_p95, write_p95) = if is_fast { (1.0, 1.5) } else { (2.0, 3.5) };
     report.add_row(
         format!("{rounds} kills {victims}: time until every shard has an owner, measured externally"),
         &format!("p95 {reassign_p95} s, max 4 s"),
