@@ -168,7 +168,10 @@ fn take_frames(at: usize) {
     {
         service_state(at, |me| {
             me.lease_guard.set(frame.lease);
-            me.map = Some(frame.state);
+            // Like the real client, ignore the older map that a restarted node daemon sends until it has caught up.
+            if me.map.as_ref().is_none_or(|map| frame.state.revision >= map.revision) {
+                me.map = Some(frame.state);
+            }
         });
     }
 }

@@ -198,6 +198,14 @@ async fn follows_the_watch_stream_across_a_daemon_restart() {
     assert_eq!(client.lease_guard().session_if_valid(), Some(4));
     assert_eq!(fake.hellos.lock().last().unwrap().incarnation, Some(41));
 
+    // Until a restarted daemon has caught up, it sends an older map and no lease. Only the latter applies.
+    let outdated = serde_json::to_vec(&frame(11, 4, -1)).unwrap();
+    handle_line(&client.shared, &outdated, &mut None).unwrap();
+    assert_eq!(map.borrow().revision, 12);
+    assert_eq!(client.lease_guard().session_if_valid(), None);
+    handle_line(&client.shared, &serde_json::to_vec(&frame(12, 4, 60_000)).unwrap(), &mut None).unwrap();
+    assert_eq!(client.lease_guard().session_if_valid(), Some(4));
+
     // Another process takes over the role: this one is superseded and its guard is closed.
     fake.supersede.store(true, Ordering::SeqCst);
     second.cancel();
