@@ -95,6 +95,7 @@ mod tests {
         (71, "a326f0d5a6fc1f4b3e818c29"),
         (72, "8a75bfea8b15be1a12d64ac2"),
         (73, "e1d87ef4a7549685cba6e5da"),
+        (74, "80e51cbb64f890deafd80f36"),
     ];
 
     /// Like `RELEASED`, for the history database.

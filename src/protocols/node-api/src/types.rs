@@ -114,7 +114,8 @@ pub struct Lease {
 /// 3. [`SELF_MONITORING_LEVEL`], and alert rules with `at least`, `at most` and aggregate conditions.
 /// 4. [`ENCRYPTED_SECRETS_LEVEL`] and [`AUDIT_CHAIN_LEVEL`](crate::AUDIT_CHAIN_LEVEL).
 /// 5. Numeric samples may be stored in blocks, once the rollback window has ended.
-pub const COMPATIBILITY_LEVEL: u16 = 5;
+/// 6. Blocks may have checksums, and the log of samples packed rows, likewise.
+pub const COMPATIBILITY_LEVEL: u16 = 6;
 
 /// The previous release, which is the oldest version that may run beside this one.
 pub const OLDEST_RELEASE: &str = "0.4.0";

@@ -8,7 +8,7 @@ use crate::admin::jobs::commands::COMPACTION_JOB;
 use crate::admin::secrets::report::system_event;
 use crate::db::entity::Entity;
 use crate::db::pool::read;
-use crate::db::samples::switch::switch_to_blocks;
+use crate::db::samples::switch::switch_to;
 use crate::db::samples::{Layout, layout};
 use crate::db::schema_state::time_since_completion;
 use crate::db::scoped::reads;
@@ -20,9 +20,13 @@ use sqlx::mysql::MySqlConnection;
 use sqlx::{ConnectOptions, Executor};
 
 /// The compatibility level of this version's newest format that cannot be converted back.
-pub const FORMAT_LEVEL: u16 = 5;
+pub const FORMAT_LEVEL: u16 = 6;
 /// The first version with [`FORMAT_LEVEL`].
-pub const FORMAT_VERSION: &str = "0.4.0";
+pub const FORMAT_VERSION: &str = "0.5.0";
+/// The compatibility level of sample blocks.
+const BLOCKS_LEVEL: u16 = 5;
+/// The first version with sample blocks, and with MariaDB 11.8.
+pub const BLOCKS_VERSION: &str = "0.4.0";
 
 pub(crate) const LEVEL_TOKEN: &str = "format_level";
 const START_TOKEN: &str = "rollback_window_start";
@@ -48,6 +52,8 @@ pub enum WindowState {
     Open {
         /// Since when all nodes have run the new version, in Unix seconds.
         started_at: Option<i64>,
+        /// Whether an earlier window has ended, so that samples are stored in blocks.
+        has_blocks: bool,
     },
     /// The window has ended, but [`switch_formats`] has not completed.
     Switching,
@@ -65,36 +71,48 @@ async fn write_number(c: &mut MySqlConnection, token: &str, number: Option<i64>)
     sqlx::query(WRITE).bind(token).bind(text).execute(c).await.map(drop)
 }
 
-async fn has_ended(c: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
-    Ok(read_number(c, LEVEL_TOKEN).await? >= Some(FORMAT_LEVEL.into()))
+/// Returns the newest layout that the windows which have ended allow.
+async fn allowed_layout(c: &mut MySqlConnection) -> Result<Layout, sqlx::Error> {
+    Ok(match read_number(c, LEVEL_TOKEN).await? {
+        Some(level) if level >= FORMAT_LEVEL.into() => Layout::Packed,
+        Some(level) if level >= BLOCKS_LEVEL.into() => Layout::Blocks,
+        _ => Layout::Rows,
+    })
 }
 
 async fn read_state(c: &mut MySqlConnection) -> Result<WindowState, sqlx::Error> {
-    Ok(if has_ended(c).await? {
-        if layout(c).await? == Layout::Blocks { WindowState::Switched } else { WindowState::Switching }
+    let allowed = allowed_layout(c).await?;
+    Ok(if layout(c).await? < allowed {
+        WindowState::Switching
+    } else if allowed == Layout::Packed {
+        WindowState::Switched
     } else if time_since_completion(c).await?.is_none() {
         WindowState::Migrating
     } else {
-        WindowState::Open { started_at: read_number(c, START_TOKEN).await? }
+        WindowState::Open {
+            started_at: read_number(c, START_TOKEN).await?,
+            has_blocks: allowed == Layout::Blocks,
+        }
     })
 }
 
 /// Gives a database the newest formats without a window.
 pub(crate) async fn skip(c: &mut MySqlConnection) -> Result<(), StoreError> {
-    switch_to_blocks(c).await?;
+    switch_to(c, Layout::Packed).await?;
     Ok(write_number(c, LEVEL_TOKEN, Some(FORMAT_LEVEL.into())).await?)
 }
 
-/// Switches to the new formats if the window has ended, and starts the conversion. Idempotent.
+/// Switches to the formats whose window has ended, and starts the conversion. Idempotent.
 #[boxed]
 pub async fn switch_formats(admin: &Endpoint) -> Result<(), StoreError> {
     let mut conn = admin.options()?.connect().await?;
     // Writers queue behind this connection while it waits for a row lock.
     conn.execute("SET SESSION innodb_lock_wait_timeout=2").await?;
-    if has_ended(&mut conn).await? {
+    let allowed = allowed_layout(&mut conn).await?;
+    if allowed != Layout::Rows {
         let before = layout(&mut conn).await?;
-        switch_to_blocks(&mut conn).await?;
-        if before != Layout::Blocks {
+        switch_to(&mut conn, allowed).await?;
+        if before < Layout::Blocks {
             sqlx::query(REQUEST_JOB).bind(COMPACTION_JOB).execute(&mut conn).await?;
         }
     }
@@ -125,7 +143,7 @@ impl Command for ChangeWindow {
                 let text = "the database schema is not up to date; see `elpis update`";
                 return Err(StoreError::Conflict(text.to_owned()).into());
             }
-            (ChangeWindow::Start, WindowState::Open { started_at: None }) => (
+            (ChangeWindow::Start, WindowState::Open { started_at: None, .. }) => (
                 "waiting",
                 "open",
                 format!(
@@ -133,7 +151,7 @@ impl Command for ChangeWindow {
                      {FORMAT_VERSION} can no longer be used; `elpis update` shows the date"
                 ),
             ),
-            (ChangeWindow::Reset, WindowState::Open { started_at: Some(_) }) => (
+            (ChangeWindow::Reset, WindowState::Open { started_at: Some(_), .. }) => (
                 "open",
                 "waiting",
                 "The rollback window will start again, because a node was rolled back or the clock was set back".to_owned(),

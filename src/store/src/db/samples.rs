@@ -12,6 +12,7 @@ pub(crate) mod damage;
 mod edit;
 pub(crate) mod expiry;
 mod layout;
+mod log_row;
 mod log_table;
 mod read;
 mod row_table;

@@ -5,7 +5,7 @@ use elpis_store::testdb::TestDb;
 use elpis_store::{Endpoint, migrate};
 use sqlx::Executor;
 
-const END_WINDOW: &str = "UPDATE tconfig SET value='5' WHERE token='format_level'";
+const END_WINDOW: &str = "UPDATE tconfig SET value='6' WHERE token='format_level'";
 const LAYOUT: &str = "SELECT value FROM tconfig WHERE token='sample_layout'";
 const SAMPLES: &str = "SELECT * FROM tagent_data ORDER BY n";
 const STORED: [&str; 2] = ["1|1000|0|0.1", "1|1000|1|-7"];
@@ -20,7 +20,7 @@ async fn upgraded() -> TestDb {
 }
 
 async fn assert_switched(db: &TestDb) {
-    assert_eq!(db.rows(LAYOUT).await.unwrap(), ["blocks"]);
+    assert_eq!(db.rows(LAYOUT).await.unwrap(), ["packed"]);
     assert_eq!(db.rows(SAMPLES).await.unwrap(), STORED);
     let objects = "SELECT table_name, table_type FROM information_schema.tables WHERE table_schema=DATABASE() \
         AND table_name REGEXP '^(tagent_data|tsample_row)(_new|_old)?$' ORDER BY 1";
@@ -46,6 +46,25 @@ async fn concurrent_callers_continue_a_switch_from_any_step() {
         assert_switched(&db).await;
         db.revert_to_rows().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn the_previous_releases_window_allows_only_its_formats() {
+    let db = upgraded().await;
+    let store = db.store().await.unwrap();
+    elpis_store::record_schema_complete(&db.endpoint()).await.unwrap();
+    db.execute("UPDATE tconfig SET value='5' WHERE token='format_level'").await.unwrap();
+    assert_eq!(store.rollback_window().await.unwrap(), WindowState::Switching);
+    switch_formats(&db.endpoint()).await.unwrap();
+    assert_eq!(db.rows(LAYOUT).await.unwrap(), ["blocks"]);
+    assert_eq!(
+        store.rollback_window().await.unwrap(),
+        WindowState::Open { started_at: None, has_blocks: true }
+    );
+
+    db.execute(END_WINDOW).await.unwrap();
+    switch_formats(&db.endpoint()).await.unwrap();
+    assert_switched(&db).await;
 }
 
 #[tokio::test]

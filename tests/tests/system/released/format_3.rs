@@ -122,7 +122,7 @@ fn released_data_opens_and_responses_keep_their_fields() {
     dev.run(&["job", "run", "history"]);
     dev.wait_until("the history database is converted", TIMEOUT * 2, || {
         let sql = |query| run_sql(&dev, "history/gate", query);
-        sql("SELECT value FROM history.tconfig WHERE token='sample_layout'") == "blocks"
+        sql("SELECT value FROM history.tconfig WHERE token='sample_layout'") == "packed"
             && sql("SELECT COUNT(*) FROM history.tsample_row") == "0"
     });
     assert_archived_samples(&dev);

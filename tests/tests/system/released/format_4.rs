@@ -3,7 +3,8 @@
 //! That release made it from the directory of 0.3.0, by converting the samples to blocks and adding its new objects.
 
 use super::{
-    TIMEOUT, api_get, assert_checksums, assert_fields_remain, format_3, piped_output, restore_backup, run_sql,
+    TIMEOUT, api_get, assert_checksums, assert_fields_remain, format_3, piped_output, restore_backup,
+    run_sql, wait_for_window,
 };
 use crate::support::dev::DevCluster;
 use serde_json::json;
@@ -61,6 +62,13 @@ fn released_data_opens_and_responses_keep_their_fields() {
     assert_eq!(samples[242], json!({"timestamp": 1793430239, "value": 45.0}));
 
     piped_output::assert_unchanged(&dev, "4289058");
+
+    let layout = || run_sql(&dev, "gate", "SELECT value FROM elpis.tconfig WHERE token='sample_layout'");
+    wait_for_window(&dev, "open");
+    assert_eq!(layout(), "blocks", "the release can still use the samples");
+    dev.run(&["update", "finish", "--yes"]);
+    assert_eq!(layout(), "packed");
+    assert_is_whole(&dev);
 
     dev.run(&["secret", "decrypt", "--yes"]);
     dev.wait_until("the export target's token is decrypted", TIMEOUT, || {

@@ -8,7 +8,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::tasks::rollback_window::{nodes, seconds_left, switch_formats};
 use elpis_monitor::format::count_of;
 use elpis_node_api::cluster_status::ConversionStatus;
-use elpis_store::rollback_window::{ChangeWindow, FORMAT_LEVEL, FORMAT_VERSION, WindowState};
+use elpis_store::rollback_window::{BLOCKS_VERSION, ChangeWindow, FORMAT_LEVEL, FORMAT_VERSION, WindowState};
 use elpis_store::secrets::OldNodeProblem;
 
 const NOT_MIGRATED: &str = "the database schema is not up to date; with an external database, run `elpis database migrate` and \
@@ -30,7 +30,8 @@ pub(super) async fn load(
     caller: &Caller,
     format_time: impl Fn(i64) -> String,
 ) -> Result<RollbackWindow, ApiError> {
-    let mut window = load_formats(caller, format_time).await?;
+    let state = caller.store()?.rollback_window().await?;
+    let mut window = load_formats(caller, state, format_time).await?;
     // A rollback must learn that the window has ended even if the node daemon does not respond.
     let conversion =
         caller.app().node.get().await.ok().and_then(|status| status.database.as_ref()?.conversion.clone());
@@ -41,7 +42,7 @@ pub(super) async fn load(
             format!(
                 "The conversion to MariaDB {to}, which follows the rollback window, needs a backup. Set up scheduled backups."
             )
-        } else if window.oldest_version.is_none() {
+        } else if matches!(state, WindowState::Migrating | WindowState::Open { .. }) {
             format!("After the rollback window, the database is backed up and converted to MariaDB {to}.")
         } else {
             format!(
@@ -54,22 +55,24 @@ pub(super) async fn load(
 
 async fn load_formats(
     caller: &Caller,
+    state: WindowState,
     format_time: impl Fn(i64) -> String,
 ) -> Result<RollbackWindow, ApiError> {
     let (store, now) = (caller.store()?, caller.now());
-    let state = store.rollback_window().await?;
+    let has_blocks = matches!(state, WindowState::Open { has_blocks: true, .. });
     let window = |state: &str, summary| RollbackWindow {
         state: state.to_owned(),
         summary,
+        oldest_version: has_blocks.then(|| BLOCKS_VERSION.to_owned()),
         ..RollbackWindow::default()
     };
     if let Some(why) = blocker(caller.app(), state).await? {
         return Ok(window("waiting", format!("The rollback window stays open, because {why}.")));
     }
-    if let WindowState::Open { started_at } = state {
+    if let WindowState::Open { started_at, .. } = state {
         let ends_at = now + seconds_left(started_at.unwrap_or(now), &store.clock(now).await?);
         let summary = format!(
-            "You can roll back until {}. Samples are then converted to a smaller and faster format, which versions before \
+            "You can roll back until {}. New samples then get a smaller and safer format, which versions before \
              {FORMAT_VERSION} cannot use.",
             format_time(ends_at)
         );

@@ -34,7 +34,7 @@ async fn run_once(app: &App, db: &SystemDb, level: Option<u16>) -> Result<Next, 
     let Some(level) = level.filter(|_| app.db.can_write()) else { return Ok(Next::Interval) };
     match db.store.rollback_window().await? {
         WindowState::Migrating => return Ok(Next::Interval),
-        WindowState::Open { started_at } => {
+        WindowState::Open { started_at, .. } => {
             let clock = db.store.clock(app.now()).await?;
             match plan::next_change(started_at, &nodes(app).await?, &clock) {
                 Some(ChangeWindow::End) => {

@@ -66,7 +66,7 @@ fn update_blocker(window: WindowState, dry_run: bool) -> Option<&'static str> {
         WindowState::Migrating => {
             Some("cannot import until the update has migrated the database; see `elpis update`")
         }
-        WindowState::Open { .. } | WindowState::Switching if !dry_run => Some(
+        WindowState::Open { has_blocks: false, .. } | WindowState::Switching if !dry_run => Some(
             "cannot import during the rollback window of an update, because the previous version cannot use the imported \
              data; end the window with `elpis update finish`. A dry run is possible now",
         ),

@@ -63,7 +63,7 @@ async fn the_window_restarts_after_a_rollback_and_ends_after_a_week() {
     expect_events(&world, FORMAT_LEVEL - 1, "too old to store samples", 1).await;
     let ended = window(&world).await;
     assert!(
-        ended["state"] == "finished" && ended["oldest_version"] == "0.4.0" && ended["warning"].is_string(),
+        ended["state"] == "finished" && ended["oldest_version"] == "0.5.0" && ended["warning"].is_string(),
         "{ended}"
     );
 }

@@ -7,7 +7,7 @@ use elpis_client::locate::ClusterClient;
 use elpis_client::response::parse;
 use elpis_cluster::update::is_newer;
 use elpis_node_api::Method;
-use elpis_store::rollback_window::FORMAT_VERSION;
+use elpis_store::rollback_window::{BLOCKS_VERSION, FORMAT_VERSION};
 use std::path::Path;
 
 /// Fails if the rollback window for `version` has ended, or if its MariaDB could not open this node's database.
@@ -15,7 +15,7 @@ pub(super) async fn check(version: &str) -> Result<()> {
     if predates(version, FORMAT_VERSION) {
         // This needs no database, which a node lacks while its conversion fails.
         ensure!(
-            !elpis_database::has_converted_copy(Path::new(STATE_DIR))?,
+            !predates(version, BLOCKS_VERSION) || !elpis_database::has_converted_copy(Path::new(STATE_DIR))?,
             "this node's database uses a newer MariaDB than version {version} has; to use that version, reinstall it and \
              restore an earlier backup"
         );

@@ -65,7 +65,7 @@ pub async fn inspect_source(source: &Endpoint) -> Result<(i64, i64), StoreError>
         return Err(StoreError::Conflict(
             "the database has another version's schema; finish the update first".to_owned(),
         ));
-    } else if timed(samples::layout(&mut conn)).await? != Layout::Blocks {
+    } else if timed(samples::layout(&mut conn)).await? < Layout::Blocks {
         let why = "the database is still in the format of 0.3.0; run `elpis update finish` first";
         return Err(StoreError::Conflict(why.to_owned()));
     }

@@ -8,7 +8,7 @@ use super::setup::may_create_views;
 use super::target::{HistoryTarget, history_transaction};
 use crate::admin::retention::purge::partitions;
 use crate::db::pool::read;
-use crate::db::samples::switch::switch_to_blocks;
+use crate::db::samples::switch::switch_to;
 use crate::db::samples::{self, Layout};
 use crate::{CommitError, Store, StoreError, boxed};
 use sqlx::mysql::MySqlConnection;
@@ -56,17 +56,18 @@ async fn layout_of(store: &Store) -> Result<Layout, StoreError> {
 }
 
 impl HistoryTarget<'_> {
-    /// Switches to blocks once the main database has, which rules out a rollback. Also repairs the views.
+    /// Switches to the main database's layout once that has blocks, which rules out a rollback. Also repairs the views.
     #[boxed]
     pub(super) async fn follow_layout(&self, main: &Store) -> Result<(), CommitError> {
-        if layout_of(main).await.map_err(CommitError::NotCommitted)? != Layout::Blocks {
+        let layout = layout_of(main).await.map_err(CommitError::NotCommitted)?;
+        if layout < Layout::Blocks {
             return Ok(());
         }
-        self.set_up_blocks().await.map_err(|error| self.commit_error(&error))
+        self.set_up_blocks(layout).await.map_err(|error| self.commit_error(&error))
     }
 
     /// Does nothing without the privilege, which the history database's status reports.
-    async fn set_up_blocks(&self) -> Result<(), StoreError> {
+    async fn set_up_blocks(&self, layout: Layout) -> Result<(), StoreError> {
         if !read!(self.store, "reading the account's privileges", |c| may_create_views(
             c,
             &self.history.name
@@ -81,7 +82,7 @@ impl HistoryTarget<'_> {
             }
             update_view(c).await
         })?;
-        match read!(self.store, "switching to sample blocks", |c| switch_to_blocks(c).await) {
+        match read!(self.store, "switching to sample blocks", |c| switch_to(c, layout).await) {
             Err(StoreError::Conflict(why)) => {
                 tracing::info!(
                     why,
@@ -102,7 +103,8 @@ impl HistoryTarget<'_> {
         stats: &mut ArchiveStats,
     ) -> Result<(), CommitError> {
         let failed = |error: StoreError| self.commit_error(&error);
-        if layout_of(&self.store).await.map_err(failed)? != Layout::Blocks {
+        let layout = layout_of(&self.store).await.map_err(failed)?;
+        if layout < Layout::Blocks {
             return Ok(());
         }
         let prepare = async {
@@ -120,7 +122,7 @@ impl HistoryTarget<'_> {
         };
         shrink.await.map_err(failed)?;
         if stats.converted > 0 {
-            self.set_up_blocks().await.map_err(failed)?;
+            self.set_up_blocks(layout).await.map_err(failed)?;
         }
         Ok(())
     }

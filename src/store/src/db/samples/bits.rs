@@ -37,8 +37,12 @@ impl BitArray {
 
     /// Returns whether this is a well-formed array of `count` elements.
     pub(super) fn holds(&self, count: usize) -> bool {
-        (self.width <= MAX_UNALIGNED_BITS || self.width == 64)
-            && self.bytes.len() == (count * usize::from(self.width)).div_ceil(8)
+        (self.width <= MAX_UNALIGNED_BITS || self.width == 64) && self.bytes.len() == self.size_for(count)
+    }
+
+    /// Returns the number of bytes that `count` elements take.
+    pub(super) fn size_for(&self, count: usize) -> usize {
+        (count * usize::from(self.width)).div_ceil(8)
     }
 
     #[inline]

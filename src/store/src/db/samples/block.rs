@@ -3,13 +3,14 @@
 
 use super::bits::BitArray;
 use super::{DAY_S, Sample, day_of};
+use elpis_monitor::ModuleId;
 
 /// Maximum number of samples in a block. Even with 64 bits per value, its row stays within an InnoDB page.
 pub(super) const MAX_SAMPLES: usize = 512;
 /// The divisors by number of decimals.
 const DIVISORS: [f64; 10] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 /// Integers up to this size are exact as `f64`.
-const MAX_INTEGER: i64 = 1 << 53;
+pub(super) const MAX_INTEGER: i64 = 1 << 53;
 /// The width of values that are stored as IEEE 754.
 const FLOAT_BITS: u8 = 64;
 /// A deviation from the regular times is less than two days.
@@ -85,8 +86,29 @@ impl Block {
         }
     }
 
-    /// Returns whether a block from the database decodes to the samples that were stored. Its minimum, maximum and
-    /// weighted sum serve as its checksum.
+    /// Returns the CRC-32 of the module's ID and of everything that its samples are decoded from.
+    pub(super) fn checksum(&self, module: ModuleId) -> [u8; 4] {
+        let Block { times, numbers, .. } = self;
+        let mut hasher = crc32fast::Hasher::new();
+        let integers: [i64; 8] = [
+            module.0.into(),
+            self.day,
+            self.count.into(),
+            times.base.into(),
+            times.step.into(),
+            times.unit.into(),
+            numbers.base,
+            numbers.decimals.into(),
+        ];
+        hasher.update(integers.map(i64::to_le_bytes).as_flattened());
+        for array in [&times.deviations, &self.ordinals, &numbers.offsets] {
+            hasher.update(&[array.width]);
+            hasher.update(&array.bytes);
+        }
+        hasher.finalize().to_le_bytes()
+    }
+
+    /// Returns whether a block from the database decodes to samples that have its minimum, maximum and weighted sum.
     pub(super) fn is_intact(&self) -> bool {
         if !self.is_well_formed() {
             return false;
@@ -109,12 +131,12 @@ impl Block {
     }
 
     fn is_well_formed(&self) -> bool {
-        let (times, numbers, count) = (&self.times, &self.numbers, usize::from(self.count));
+        let (times, count) = (&self.times, usize::from(self.count));
         (1..=MAX_SAMPLES).contains(&count)
-            && [&times.deviations, &self.ordinals, &numbers.offsets].iter().all(|array| array.holds(count))
+            && [&times.deviations, &self.ordinals].iter().all(|array| array.holds(count))
             && times.deviations.width <= MAX_TIME_BITS
-            && usize::from(numbers.decimals) < DIVISORS.len()
-            && [numbers.base, self.day].iter().all(|number| (-MAX_INTEGER..=MAX_INTEGER).contains(number))
+            && self.numbers.holds(count)
+            && (-MAX_INTEGER..=MAX_INTEGER).contains(&self.day)
             && [self.first(), self.last()].iter().all(|sample| (0..DAY_S).contains(&(sample.at - self.day)))
     }
 
@@ -180,7 +202,7 @@ impl Times {
 }
 
 impl Numbers {
-    fn new(values: &[f64]) -> Numbers {
+    pub(super) fn new(values: &[f64]) -> Numbers {
         for (decimals, divisor) in (0..).zip(DIVISORS) {
             let exact_integer = |value: &f64| {
                 let integer = (value * divisor).round();
@@ -195,8 +217,15 @@ impl Numbers {
         Numbers { base: 0, decimals: 0, offsets: BitArray::with_width(&bits, FLOAT_BITS) }
     }
 
+    /// Returns whether these are `count` well-formed numbers.
+    pub(super) fn holds(&self, count: usize) -> bool {
+        self.offsets.holds(count)
+            && usize::from(self.decimals) < DIVISORS.len()
+            && (-MAX_INTEGER..=MAX_INTEGER).contains(&self.base)
+    }
+
     #[inline]
-    fn get(&self, index: usize) -> f64 {
+    pub(super) fn get(&self, index: usize) -> f64 {
         let offset = self.offsets.get(index);
         if self.offsets.width == FLOAT_BITS {
             return f64::from_bits(offset);
@@ -251,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_bit_is_noticed_unless_it_keeps_the_last_value_within_the_range() {
+    fn the_summary_reveals_a_changed_bit_except_in_the_last_value() {
         let samples: Vec<Sample> = (0..64)
             .map(|i| Sample { at: i * 300 + i % 3, n: 0, value: ((i + 1) * 7919 % 251) as f64 })
             .collect();

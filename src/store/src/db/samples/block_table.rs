@@ -53,6 +53,8 @@ pub(super) fn key_of(stored: &Stored) -> BlockKey {
 #[derive(PartialEq)]
 pub(super) struct BlockRow {
     pub(super) is_open: bool,
+    /// Whether a checksum follows the values in `numbers`, where SQL does not read it.
+    pub(super) has_checksum: bool,
     pub(super) module: ModuleId,
     pub(super) block: Block,
 }
@@ -67,7 +69,7 @@ impl BlockRow {
         let r = &mut Reader::new(row);
         let array =
             |r: &mut Reader<'_>| Ok::<_, sqlx::Error>(BitArray { width: r.take()?, bytes: r.take()? });
-        let (is_open, module): (u8, _) = (r.take()?, ModuleId(r.take()?));
+        let (is_open, module) = (r.take()?, r.take()?);
         let block = Block {
             day: r.take()?,
             count: r.take()?,
@@ -78,13 +80,26 @@ impl BlockRow {
             ordinals: array(r)?,
             numbers: Numbers { base: r.take()?, decimals: r.take()?, offsets: array(r)? },
         };
-        let key: BlockKey = (is_open, block.day, module.0, r.take()?, r.take()?);
-        let (last_second, row) = (r.take::<i32>()?, BlockRow { is_open: is_open != 0, module, block });
-        Ok(if row.is_intact(key, last_second) { Ok(row) } else { Err(key) })
+        let key: BlockKey = (is_open, block.day, module, r.take()?, r.take()?);
+        Ok(BlockRow::verify(key, r.take()?, block))
     }
 
-    fn is_intact(&self, key: BlockKey, last_second: i32) -> bool {
-        self.block.is_intact() && self.key() == key && self.block.last().at == key.1 + i64::from(last_second)
+    /// Checks the columns of a stored block.
+    fn verify(key: BlockKey, last_second: i32, mut block: Block) -> Stored {
+        let (module, offsets) = (ModuleId(key.2), &mut block.numbers.offsets);
+        let checksum = offsets.bytes.split_off(offsets.size_for(block.count.into()).min(offsets.bytes.len()));
+        let row = BlockRow { is_open: key.0 != 0, has_checksum: !checksum.is_empty(), module, block };
+        let is_intact = (!row.has_checksum || checksum == row.block.checksum(module))
+            && row.block.is_intact()
+            && row.key() == key
+            && row.block.last().at == key.1 + i64::from(last_second);
+        if is_intact { Ok(row) } else { Err(key) }
+    }
+
+    /// Returns the column `numbers`.
+    fn numbers(&self) -> Vec<u8> {
+        let checksum = self.has_checksum.then(|| self.block.checksum(self.module));
+        self.block.numbers.offsets.bytes.iter().chain(checksum.iter().flatten()).copied().collect()
     }
 }
 
@@ -129,8 +144,7 @@ impl Literals<'_> {
         let (is_open, module): (u8, u32) = (self.number("is_open")?, self.number("id_agent_module")?);
         let key: BlockKey =
             (is_open, block.day, module, self.number("first_second")?, self.number("first_n")?);
-        let row = BlockRow { is_open: is_open != 0, module: ModuleId(module), block };
-        Some(row.is_intact(key, self.number("last_second")?))
+        Some(BlockRow::verify(key, self.number("last_second")?, block).is_ok())
     }
 }
 
@@ -236,7 +250,7 @@ pub(super) async fn upsert(c: &mut MySqlConnection, mut rows: Vec<BlockRow>) -> 
                     q.add(numbers.base);
                     q.add(numbers.decimals);
                     q.add(numbers.offsets.width);
-                    q.add(numbers.offsets.bytes.as_slice());
+                    q.add(row.numbers());
                     q.add(first_second);
                     q.add(first_n);
                     q.add(block.last().at - day);
@@ -257,6 +271,7 @@ pub(super) async fn delete(c: &mut MySqlConnection, keys: &[BlockKey]) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::db::samples::{Sample, block::encode};
 
     #[test]
     fn decodes_a_block_in_a_backup() {
@@ -266,6 +281,26 @@ mod tests {
         assert!(is_intact_block(&columns, tuple));
         for (intact, damaged) in [("x'A0'", "x'A1'"), ("x'A0'", "x'A'"), ("'450'", "NULL"), (",310)", ")")] {
             assert!(!is_intact_block(&columns, &tuple.replace(intact, damaged)), "{damaged}");
+        }
+        let with_checksum = tuple.replace("x'A0'", "x'A061E58C34'");
+        assert!(is_intact_block(&columns, &with_checksum));
+        assert!(!is_intact_block(&columns, &with_checksum.replace("(0,7,", "(0,6,")));
+    }
+
+    #[test]
+    fn the_checksum_reveals_every_changed_bit() {
+        let sample =
+            |i: i64| Sample { at: i * 300 + i % 3, n: (i % 2) as u16, value: ((i + 1) * 7919 % 251) as f64 };
+        let block = encode(&Vec::from_iter((0..64).map(sample))).next().unwrap();
+        let row = BlockRow { is_open: false, has_checksum: true, module: ModuleId(7), block };
+        let (mut stored, last_second) = (row.block.clone(), row.block.last().at as i32);
+        stored.numbers.offsets.bytes = row.numbers();
+        assert!(BlockRow::verify(row.key(), last_second, stored.clone()).is_ok_and(|read| read == row));
+        for bit in 0..(16 + 8 + 64 + 4) * 8 {
+            let mut changed = stored.clone();
+            let arrays = [&mut changed.times.deviations, &mut changed.ordinals, &mut changed.numbers.offsets];
+            *arrays.into_iter().flat_map(|array| &mut array.bytes).nth(bit / 8).unwrap() ^= 1 << (bit % 8);
+            assert!(BlockRow::verify(row.key(), last_second, changed).is_err(), "bit {bit}");
         }
     }
 }

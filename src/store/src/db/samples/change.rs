@@ -3,7 +3,7 @@
 use super::block;
 use super::block_table::{BlockKey, BlockRow, Stored, key_of};
 use super::sql::clamp;
-use super::{DAY_S, Key, Sample, day_of, sort_unique};
+use super::{DAY_S, Key, Layout, Sample, day_of, sort_unique};
 use crate::db::bulk::finite;
 use elpis_monitor::ModuleId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +92,14 @@ impl Change {
 impl Rewrite {
     /// Applies a change to the module's affected blocks. Open days stay open, and those from `open_from` on become so.
     /// A damaged block stays as it is, beside the new ones.
-    pub(super) fn add(&mut self, module: ModuleId, change: &Change, stored: Vec<Stored>, open_from: i64) {
+    pub(super) fn add(
+        &mut self,
+        module: ModuleId,
+        change: &Change,
+        stored: Vec<Stored>,
+        open_from: i64,
+        layout: Layout,
+    ) {
         let open_days: BTreeSet<i64> =
             stored.iter().map(key_of).filter(|key| key.0 == 1).map(|key| key.1).collect();
         let stored = Vec::from_iter(stored.into_iter().flatten());
@@ -105,8 +112,8 @@ impl Rewrite {
         let mut stored: BTreeMap<BlockKey, BlockRow> =
             stored.into_iter().map(|row| (row.key(), row)).collect();
         for block in block::encode(&samples) {
-            let row =
-                BlockRow { is_open: block.day >= open_from || open_days.contains(&block.day), module, block };
+            let is_open = block.day >= open_from || open_days.contains(&block.day);
+            let row = BlockRow { is_open, has_checksum: layout == Layout::Packed, module, block };
             if stored.remove(&row.key()).as_ref() != Some(&row) {
                 self.upsert.push(row);
             }

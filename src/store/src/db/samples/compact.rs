@@ -42,7 +42,7 @@ pub(crate) async fn compact_buckets(
 ) -> Result<(u64, u32), sqlx::Error> {
     let modules: Vec<_> =
         buckets.clone().map(|bucket| ModuleId(bucket.saturating_mul(BUCKET_MODULES))).collect();
-    lock(c, &modules).await?;
+    let layout = lock(c, &modules).await?;
     let condition = format!("bucket>={} AND bucket<{}", buckets.start, buckets.end);
     let (mut samples, mut emptied) = (Vec::new(), Vec::new());
     log_table::scan(c, &condition, MAX_LOG_ROWS, &mut |mut row| {
@@ -51,8 +51,8 @@ pub(crate) async fn compact_buckets(
     })
     .await?;
     let outcome = (samples.len() as u64, emptied.get(MAX_LOG_ROWS - 1).map_or(buckets.end, |row| row.bucket));
-    log_table::save(c, emptied).await?;
-    rewrite_blocks(c, &insertions(samples), day_of(now)).await?;
+    log_table::save(c, layout, emptied).await?;
+    rewrite_blocks(c, layout, &insertions(samples), day_of(now)).await?;
     Ok(outcome)
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn seal(c: &mut MySqlConnection, now: i64) -> Result<bool, sqlx
 /// back with the same samples. Returns the next value for `after` and the number of samples, or `None` if none remain.
 #[boxed]
 pub(crate) async fn convert(c: &mut MySqlConnection, after: u32) -> Result<Option<(u32, u64)>, sqlx::Error> {
-    let layout @ Layout::Blocks = layout(c).await? else { return Ok(None) };
+    let layout @ (Layout::Blocks | Layout::Packed) = layout(c).await? else { return Ok(None) };
     let table = layout.row_table();
     let Some(first) = sql::next_id(c, table, "id_agent_module", u64::from(after) + 1).await? else {
         return Ok(None);
@@ -96,7 +96,7 @@ pub(crate) async fn convert(c: &mut MySqlConnection, after: u32) -> Result<Optio
         rows.truncate(if complete > 0 { complete } else { rows.len() });
     }
     let (count, changes) = (rows.len() as u64, insertions(rows));
-    rewrite_blocks(c, &changes, i64::MAX).await?;
+    rewrite_blocks(c, layout, &changes, i64::MAX).await?;
     let (stored, mut ranges) = (affected_blocks(c, &changes).await?, Vec::new());
     for (module, change) in &changes {
         let samples = stored.get(module).into_iter().flatten().flatten().flat_map(|row| row.block.iter());

@@ -68,7 +68,7 @@ pub(crate) async fn write(
     apply(c, layout, &changes).await?;
     match layout {
         Layout::Rows => row_table::upsert(c, &appended).await,
-        Layout::Switching | Layout::Blocks => log_table::append(c, appended).await,
+        _ => log_table::append(c, layout, appended).await,
     }
 }
 
@@ -87,8 +87,8 @@ pub(crate) async fn backfill(
     new: Vec<(ModuleId, Sample)>,
 ) -> Result<(), sqlx::Error> {
     let changes = super::compact::insertions(new);
-    lock(c, &Vec::from_iter(changes.keys().copied())).await?;
-    rewrite_blocks(c, &changes, i64::MAX).await.map(drop)
+    let layout = lock(c, &Vec::from_iter(changes.keys().copied())).await?;
+    rewrite_blocks(c, layout, &changes, i64::MAX).await.map(drop)
 }
 
 /// Deletes the samples in `range`, but stops after `max_rows` blocks and rows of the row table.
@@ -126,7 +126,8 @@ pub(crate) async fn delete(
             let edit =
                 |module| Edit { module, remove: vec![(from, 0)..=(to - 1, u16::MAX)], insert: Vec::new() };
             let changes = combine(modules.iter().copied().map(edit));
-            samples += remove_logged(c, &changes).await? + rewrite_blocks(c, &changes, i64::MAX).await?;
+            samples += remove_logged(c, layout, &changes).await?
+                + rewrite_blocks(c, layout, &changes, i64::MAX).await?;
         }
     }
     Ok(Deleted { samples, has_more: false })
@@ -153,11 +154,17 @@ async fn apply(c: &mut MySqlConnection, layout: Layout, changes: &Changes) -> Re
             inserted.into_iter().map(|(module, sample)| (module, sample.key()..=sample.key())).collect();
         row_table::delete(c, table, replaced).await?;
     }
-    Ok(removed + remove_logged(c, changes).await? + rewrite_blocks(c, changes, i64::MAX).await?)
+    Ok(removed
+        + remove_logged(c, layout, changes).await?
+        + rewrite_blocks(c, layout, changes, i64::MAX).await?)
 }
 
 /// Takes removed and replaced samples out of the log, and returns the number of the former.
-async fn remove_logged(c: &mut MySqlConnection, changes: &Changes) -> Result<u64, sqlx::Error> {
+async fn remove_logged(
+    c: &mut MySqlConnection,
+    layout: Layout,
+    changes: &Changes,
+) -> Result<u64, sqlx::Error> {
     let mut conditions = BTreeSet::new();
     for (module, change) in changes {
         conditions.extend(change.spans().iter().map(|span| log_table::within(&[*module], span)));
@@ -178,7 +185,7 @@ async fn remove_logged(c: &mut MySqlConnection, changes: &Changes) -> Result<u64
             }
         })
         .await?;
-        log_table::save(c, changed).await?;
+        log_table::save(c, layout, changed).await?;
     }
     Ok(removed)
 }
@@ -215,13 +222,14 @@ pub(super) async fn affected_blocks(
 #[boxed]
 pub(super) async fn rewrite_blocks(
     c: &mut MySqlConnection,
+    layout: Layout,
     changes: &Changes,
     open_from: i64,
 ) -> Result<u64, sqlx::Error> {
     let mut stored = affected_blocks(c, changes).await?;
     let (mut rewrite, mut keep_alive) = (Rewrite::default(), KeepAlive::start());
     for (module, change) in changes {
-        rewrite.add(*module, change, stored.remove(module).unwrap_or_default(), open_from);
+        rewrite.add(*module, change, stored.remove(module).unwrap_or_default(), open_from, layout);
         keep_alive.tick(c).await?;
     }
     block_table::delete(c, &rewrite.delete).await?;

@@ -6,8 +6,8 @@ use sqlx::mysql::MySqlConnection;
 const READ: &str = "SELECT value FROM tconfig WHERE token='sample_layout'";
 const READ_LOCKED: &str = "SELECT value FROM tconfig WHERE token='sample_layout' LOCK IN SHARE MODE";
 
-/// How a database stores numeric samples.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How a database stores numeric samples. It passes through the layouts in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Layout {
     /// One row per sample in the table `tagent_data`, which older versions can use.
     Rows,
@@ -15,6 +15,8 @@ pub enum Layout {
     Switching,
     /// A log and blocks. `tsample_row` has the rows that are not yet converted, and `tagent_data` is a view.
     Blocks,
+    /// Like `Blocks`, but new blocks have a checksum and new rows of the log may be packed. 0.4.0 can read neither.
+    Packed,
 }
 
 impl Layout {
@@ -38,6 +40,7 @@ async fn query(c: &mut MySqlConnection, sql: &'static str) -> Result<Layout, sql
         None | Some("rows") => Ok(Layout::Rows),
         Some("switching") => Ok(Layout::Switching),
         Some("blocks") => Ok(Layout::Blocks),
+        Some("packed") => Ok(Layout::Packed),
         Some(other) => Err(sqlx::Error::Decode(
             format!(
                 "samples are stored in the layout {other:?}, which this version cannot use; update this node"

@@ -26,7 +26,7 @@ pub(super) async fn in_use(
 ) -> Result<Option<&'static str>, sqlx::Error> {
     // Conversion starts at the other end, where deleted rows would have to be skipped.
     const HAS_ROWS: &str = "SELECT MAX(id_agent_module) FROM tsample_row";
-    let is_used = layout != Layout::Blocks
+    let is_used = layout < Layout::Blocks
         || sqlx::query_scalar::<_, Option<u32>>(HAS_ROWS).fetch_one(c).await?.is_some();
     Ok(is_used.then_some(layout.row_table()))
 }

@@ -1,4 +1,4 @@
-//! Switches a database from one row per sample to blocks.
+//! Switches a database from one row per sample to blocks, and then to their newest format.
 //!
 //! Each step is derived from the database's state, so any caller can continue an interrupted switch. Only views are ever
 //! dropped. If MariaDB crashes during the rename, the database supervisor repairs the table (`partial_rename.rs`).
@@ -27,17 +27,17 @@ const IS_VIEW: &str = "SELECT COUNT(*) FROM information_schema.tables WHERE tabl
 const RENAME: &str =
     "RENAME TABLE tsample_row TO tsample_row_old, tagent_data TO tsample_row, tagent_data_new TO tagent_data";
 
-/// Switches to [`Layout::Blocks`], outside a transaction. Once that is done, it only recreates `tagent_data` if that view
+/// Advances to a layout with blocks, outside a transaction. Once that is done, it only recreates `tagent_data` if that view
 /// is unusable. A conflict means that it should be called again later.
 #[boxed]
-pub(crate) async fn switch_to_blocks(c: &mut MySqlConnection) -> Result<(), StoreError> {
-    if layout(c).await? == Layout::Blocks && is_view_usable(c).await? {
+pub(crate) async fn switch_to(c: &mut MySqlConnection, target: Layout) -> Result<(), StoreError> {
+    if layout(c).await? >= target && is_view_usable(c).await? {
         return Ok(());
     }
     if sqlx::query_scalar::<_, Option<i64>>(LOCK).fetch_one(&mut *c).await? != Some(1) {
         return Err(StoreError::Conflict("another node is still switching the sample tables".to_owned()));
     }
-    let result = run_steps(c).await;
+    let result = run_steps(c, target).await;
     let unlocked = c.execute(UNLOCK).await;
     match result {
         Err(error) if error.number() == Some(LOCK_WAIT) => Err(StoreError::Conflict(
@@ -48,7 +48,7 @@ pub(crate) async fn switch_to_blocks(c: &mut MySqlConnection) -> Result<(), Stor
     }
 }
 
-async fn run_steps(c: &mut MySqlConnection) -> Result<(), StoreError> {
+async fn run_steps(c: &mut MySqlConnection, target: Layout) -> Result<(), StoreError> {
     if is_view(c, "tsample_row").await? {
         // This comes first, so that nothing changes if the account may not create views.
         if !is_view(c, "tagent_data_new").await? {
@@ -66,14 +66,17 @@ async fn run_steps(c: &mut MySqlConnection) -> Result<(), StoreError> {
         execute_ddl(c, "DROP VIEW IF EXISTS tagent_data").await?;
         execute_ddl(c, &create_view("tagent_data")).await?;
     }
-    if layout(c).await? != Layout::Blocks {
+    if layout(c).await? < Layout::Blocks {
         match execute_ddl(c, "DROP VIEW IF EXISTS tsample_row_old").await {
             Err(error) if error.number() == Some(PROTECTED_VIEW) => {
                 tracing::warn!(%error, "cannot drop the unused view tsample_row_old; drop it as the account that ran the migration");
             }
             result => result?,
         }
-        sqlx::query(SET_LAYOUT).bind("blocks").execute(c).await?;
+        sqlx::query(SET_LAYOUT).bind("blocks").execute(&mut *c).await?;
+    }
+    if target == Layout::Packed {
+        sqlx::query(SET_LAYOUT).bind("packed").execute(c).await?;
     }
     Ok(())
 }

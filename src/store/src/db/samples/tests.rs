@@ -158,6 +158,54 @@ async fn agrees_with_the_model(db: TestDb) {
     assert_eq!(db.rows("SELECT COUNT(*) FROM tsample_row").await.unwrap(), ["0"]);
     model.exercise(c, random, 75).await;
     assert!(read(c, &MODULES, i64::MIN..i64::MAX, 2).await.unwrap().is_none());
+    Box::pin(reports_agree_with_the_model(&db, model, random)).await;
+}
+
+/// Writes samples of many modules at once, in the formats of 0.4.0 and then in the current ones.
+async fn reports_agree_with_the_model(db: &TestDb, mut model: Model, random: &mut Random) {
+    let ids = Vec::from_iter(
+        (1..128).filter(|id| !MODULES.contains(&ModuleId(*id))).map(|id| format!("({id},1,{id}+3,'{id}')")),
+    );
+    db.execute(&format!(
+        "INSERT INTO tagent_module (id_agent_module, id_agent, position, name) VALUES {}",
+        ids.join(",")
+    ))
+    .await
+    .unwrap();
+    let c = &mut db.connection().await.unwrap();
+    for (layout, day, is_new) in [("blocks", START + 10 * DAY_S, 0), ("packed", START + 11 * DAY_S, 1)] {
+        db.execute(&format!("UPDATE tconfig SET value='{layout}' WHERE token='sample_layout'"))
+            .await
+            .unwrap();
+        for kind in 0..8 {
+            let mut new = Vec::new();
+            for id in 1..128 {
+                let value = match kind % 4 {
+                    0 => -7.5,
+                    1 => (random.below(20_000) - 5000) as f64 / 100.0,
+                    2 => (random.below(1 << 54) - (1 << 53)) as f64,
+                    _ => random.pick(&EXTREMES),
+                };
+                if kind < 4 || random.below(2) == 0 {
+                    new.push((ModuleId(id), Sample { at: day + kind, n: 0, value }));
+                }
+            }
+            write(c, &new, Vec::new()).await.unwrap();
+            model.0.extend(new.into_iter().map(|(module, sample)| ((module, sample.key()), sample)));
+        }
+        let removed = delete(c, &[ModuleId(62)], day..day + 6, 10).await.unwrap().samples;
+        assert_eq!(removed, model.remove(ModuleId(62), &(day..day + 6)));
+        let packed = format!("SELECT DISTINCT ASCII(samples) >> 7 FROM tsample_log WHERE last_at>={day}");
+        assert_eq!(db.rows(&packed).await.unwrap(), [is_new.to_string()]);
+        model.assert_whole(c).await;
+
+        while compact_buckets(c, 0..2, day).await.unwrap().1 < 2 {}
+        let checksum_bytes = format!(
+            "SELECT DISTINCT LENGTH(numbers)-(sample_count*number_bits+7) DIV 8 FROM tsample_block WHERE day={day}"
+        );
+        assert_eq!(db.rows(&checksum_bytes).await.unwrap(), [(4 * is_new).to_string()]);
+    }
+    model.assert_whole(c).await;
 }
 
 #[tokio::test]

@@ -130,7 +130,7 @@ pub(crate) async fn add_to_blocks(c: &mut MySqlConnection, months: Vec<Month>) -
 /// `false` if the table is in use, in which case the conversion must wait.
 pub(crate) async fn prepare_conversion(c: &mut MySqlConnection, now: i64) -> Result<bool, StoreError> {
     let layout = samples::layout(c).await?;
-    if layout != Layout::Blocks || months_of(c, layout.row_table()).await?.len() <= 1 {
+    if layout < Layout::Blocks || months_of(c, layout.row_table()).await?.len() <= 1 {
         return Ok(true);
     }
     let upcoming = plan::upcoming(&months_of(c, BLOCKS).await?, now);
@@ -141,7 +141,7 @@ pub(crate) async fn prepare_conversion(c: &mut MySqlConnection, now: i64) -> Res
 /// that is inserted meanwhile is copied.
 pub(crate) async fn shrink_row_table(c: &mut MySqlConnection) -> Result<(), StoreError> {
     let layout = samples::layout(c).await?;
-    if layout != Layout::Blocks {
+    if layout < Layout::Blocks {
         return Ok(());
     }
     let months = months_of(c, layout.row_table()).await?;
