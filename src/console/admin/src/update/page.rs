@@ -216,7 +216,7 @@ fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Html {
                 (view.csrf())
                 p { (localize(&window.summary)) }
                 @if let Some(text) = &window.mariadb { p { (with_code(&localize(text))) } }
-                (FormState::default().field("confirm", tr("Type \"finish\" to convert them now")).hint(tr("This cannot be undone. Take a backup first.")).required().text())
+                (FormState::default().field("confirm", tr("Type \"finish\" to end the window now")).hint(tr("This cannot be undone. Take a backup first.")).required().text())
                 button.button.danger disabled[!view.writable] { "Finish update" }
             }
         } @else {

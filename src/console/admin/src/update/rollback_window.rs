@@ -72,7 +72,7 @@ async fn load_formats(
     if let WindowState::Open { started_at, .. } = state {
         let ends_at = now + seconds_left(started_at.unwrap_or(now), &store.clock(now).await?);
         let summary = format!(
-            "You can roll back until {}. New samples then get a smaller and safer format, which versions before \
+            "You can roll back until {}. Samples are then stored in a smaller and safer format, which versions before \
              {FORMAT_VERSION} cannot use.",
             format_time(ends_at)
         );

@@ -83,7 +83,7 @@ async fn read_window(cluster: &ClusterClient) -> Result<RollbackWindow> {
 }
 
 fn format_window(window: &RollbackWindow) -> String {
-    let hint = window.ends_at.map(|_| "To convert them now, run `elpis update finish`.");
+    let hint = window.ends_at.map(|_| "To end the window now, run `elpis update finish`.");
     let lines = [Some(window.summary.as_str()), hint, window.mariadb.as_deref(), window.warning.as_deref()];
     lines.into_iter().flatten().map(output::sanitize).collect::<Vec<_>>().join("\n") + "\n"
 }
