@@ -59,6 +59,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
 /// The statements of the modules that have only [core tables](crate::db::grants::CORE_TABLES).
 const CORE: Entity = Entity {
     statements: by_role! {
+        Data: lost_samples::READ_LOSSES;
         Worker: jobs::STATEMENTS, retention::purge::STATEMENTS, retention::purge::module_ranges::STATEMENTS,
             retention::purge::deleted_modules::STATEMENTS, retention::purge::manual::job::STATEMENTS,
             retention::downsample::STATEMENTS, retention::downsample::settings::READ_SETTINGS,

@@ -22,7 +22,9 @@ pub mod operations;
 pub use elpis_console_admin::update::download::{Download, DownloadOutcome, download};
 pub use elpis_console_core::compat::command_name;
 pub use elpis_console_core::http::csv::{BYTE_ORDER_MARK, escape_formulas};
-pub use elpis_console_core::http::json::{DAMAGED_SAMPLES_HEADER, HISTORY_UNREACHABLE_HEADER};
+pub use elpis_console_core::http::json::{
+    DAMAGED_SAMPLES_HEADER, DISCARDED_SAMPLES_HEADER, HISTORY_UNREACHABLE_HEADER,
+};
 pub use elpis_console_core::options::ConsoleConfig;
 pub use elpis_console_core::process::ConsoleError;
 

@@ -58,7 +58,8 @@ pub enum Prediction {
 pub struct Window {
     /// The start and the end, in Unix seconds.
     pub range: (i64, i64),
-    /// The last sample before the range, and those in it, in ascending order.
+    /// The last sample before the range, and those in it, in ascending order. NaN marks the time from which samples
+    /// are lost.
     pub samples: Vec<(i64, f64)>,
 }
 
@@ -72,7 +73,7 @@ impl Window {
             // A longer gap means that the module stopped reporting at an unknown time.
             let end = if end - at > max_age_s { at + i64::from(interval_s) } else { end };
             let (start, end) = (at.max(from), end.min(to));
-            (start < end).then_some((start, end - start, value))
+            (start < end && !value.is_nan()).then_some((start, end - start, value))
         })
     }
 }

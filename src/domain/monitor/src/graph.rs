@@ -152,7 +152,7 @@ pub struct GraphBuilder {
     open_bucket: Bucket,
     /// `None` if the percentile is not needed.
     histogram: Option<Histogram>,
-    /// The individual samples; `None` once there are too many.
+    /// The individual samples, with NaN where lost ones begin; `None` once there are too many.
     samples: Option<Vec<(i64, f64)>>,
     graph: Graph,
 }
@@ -248,7 +248,8 @@ impl GraphBuilder {
                 self.carried.filter(|_| samples.first().is_none_or(|(at, _)| *at > self.window.from));
             samples.splice(..0, carried.map(|value| (self.window.from, value)));
             let ends = samples.iter().skip(1).map(|(at, _)| *at).chain([end]);
-            samples.iter().zip(ends).map(|((at, value), to)| Point::flat((*at, to), *value)).collect()
+            let known = samples.iter().zip(ends).filter(|((_, value), _)| !value.is_nan());
+            known.map(|((at, value), to)| Point::flat((*at, to), *value)).collect()
         });
         let p95 = self.histogram.and_then(|histogram| histogram.percentile(0.95));
         Graph { samples, last, p95, ..self.graph }
@@ -278,7 +279,13 @@ impl SampleSink for GraphBuilder {
     }
 
     fn interrupt(&mut self, at: i64) {
-        self.advance_to(at.min(self.window.data_end()).max(self.at));
+        if at > self.window.data_end() || at >= self.window.to {
+            return;
+        }
+        self.advance_to(at.max(self.at));
+        if let Some(samples) = &mut self.samples {
+            samples.push((self.at, f64::NAN));
+        }
         (self.current, self.is_interrupted) = (None, true);
     }
 }

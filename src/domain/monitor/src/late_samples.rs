@@ -53,13 +53,15 @@ pub struct DataGap {
 #[derive(Clone, Debug, Default)]
 struct Point {
     reading: Option<f64>,
-    /// `None` = a counter reading without a value: the first reading, or a reset.
+    /// `None` = the value is lost, or a counter reading has none: the first reading, or a reset.
     value: Option<Value>,
     stored: bool,
     /// Whether the stored row has an outdated value.
     stale: bool,
     /// Whether no sample lies between the previous point and this one.
     ends_gap: bool,
+    /// Whether rows are lost between the previous point and this one.
+    follows_loss: bool,
 }
 
 impl Point {
@@ -82,6 +84,8 @@ pub struct StoredSeries {
     pub marks: Vec<SampleMark>,
     /// The time after which rows or marks were left out, because there are too many.
     pub truncated_at: Option<i64>,
+    /// The times from which rows are lost until the next one.
+    pub losses: Vec<i64>,
 }
 
 /// A cached part of a module's time series.
@@ -134,7 +138,7 @@ impl LateSampleChanges {
 impl RecentSeries {
     /// Builds the series from what is stored for the time from `since` on.
     pub fn new(state: &ModuleState, since: i64, stored: StoredSeries) -> RecentSeries {
-        let StoredSeries { mut rows, mut marks, truncated_at } = stored;
+        let StoredSeries { mut rows, mut marks, truncated_at, losses } = stored;
         // Anything after the newest sample is from before the clock was set back.
         let end = AcceptedSample::newest(state).time.max(state.timestamp);
         rows.retain(|(at, _)| at.0 <= end);
@@ -149,9 +153,11 @@ impl RecentSeries {
         ];
         let marks: Vec<_> = marks.into_iter().chain(newest).filter(|mark| mark.sample.time > 0).collect();
         for SampleMark { sample, ends_gap, .. } in &marks {
-            // The value is constant between rows.
+            // The value is constant between rows, unless some are lost.
             let last = points.range(..=(sample.time, u16::MAX)).next_back();
             let (at, value) = last.map_or((None, None), |(at, point)| (Some(*at), point.value.clone()));
+            let is_lost = |loss: &i64| at.is_some_and(|at| at.0 < *loss) && *loss <= sample.time;
+            let value = value.filter(|_| !losses.iter().any(is_lost));
             let at = at.filter(|at| at.0 == sample.time).unwrap_or((sample.time, 0));
             let point = points.entry(at).or_insert(Point { value, ..Point::default() });
             point.reading = sample.reading.or(point.reading);
@@ -160,6 +166,11 @@ impl RecentSeries {
         for mark in marks.iter().filter(|mark| !mark.has_value) {
             if let Some(point) = points.get_mut(&(mark.sample.time, 0)).filter(|point| !point.stored) {
                 point.value = None;
+            }
+        }
+        for loss in losses {
+            if let Some((_, point)) = points.range_mut((loss, 0)..).next() {
+                point.follows_loss = true;
             }
         }
         let until = truncated_at.map(|end| {
@@ -186,8 +197,8 @@ impl RecentSeries {
             reading: newest.reading,
             value: outcome.sample.as_ref().map(|(_, value)| value.clone()),
             stored: outcome.row.is_some(),
-            stale: false,
             ends_gap: marks.iter().any(|mark| mark.ends_gap),
+            ..Point::default()
         };
         self.insert_point(newest.time.max(outcome.state.timestamp), point);
     }
@@ -312,9 +323,15 @@ impl RecentSeries {
         let earlier = || self.points.range(..from).rev();
         let before = earlier().find_map(|(_, point)| point.value.clone());
         let mut current = before.as_ref();
-        let mut last_row = earlier().find(|(_, point)| point.stored).map(|(at, _)| at.0);
+        let last_known = earlier().find(|(_, point)| point.stored || point.follows_loss);
+        let mut last_row = last_known.filter(|(_, point)| point.stored).map(|(at, _)| at.0);
+        // A new point before the one that follows a loss may be within the lost time.
+        if self.points.range(from..).nth(1).is_some_and(|(_, next)| next.follows_loss) {
+            last_row = None;
+        }
         let mut rows = Vec::new();
         for (n, (at, point)) in self.points.range_mut(from..).enumerate() {
+            last_row = last_row.filter(|_| !point.follows_loss);
             let due = last_row.is_none_or(|row| row < at.0 - UNCHANGED_STORE_INTERVAL_S);
             let is_needed =
                 point.value.is_some() && (stores_every_sample || due || current != point.value.as_ref());

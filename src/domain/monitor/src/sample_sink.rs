@@ -32,8 +32,9 @@ pub trait SampleSink {
         false
     }
 
-    /// Ends the current value, because the samples from this time until the next one are lost.
-    fn interrupt(&mut self, _at: i64) {}
+    /// Ends the current value, because the samples from this time until the next one are lost. The time may be before
+    /// the calculation's period.
+    fn interrupt(&mut self, at: i64);
 
     /// Returns whether the sink has received more samples than it can hold, so that reading can stop.
     fn has_overflowed(&self) -> bool {

@@ -158,6 +158,8 @@ pub struct Series {
     pub truncated: bool,
     /// Whether stored samples are damaged. Their periods are among the unknown ones.
     pub damaged: bool,
+    /// Whether damaged samples were discarded. Their periods are among the unknown ones.
+    pub discarded: bool,
     /// Whether the history database is unreachable, so that the oldest samples are missing.
     #[serde(rename = "history_away")]
     pub history_unreachable: bool,

@@ -2,6 +2,7 @@
 //! like that of a constant value. Events cannot mark it, because they expire long before samples.
 
 use crate::db::json;
+use crate::db::schema_state::until_migrated;
 use crate::db::statements::statements;
 use elpis_monitor::ModuleId;
 use sqlx::mysql::MySqlConnection;
@@ -28,7 +29,9 @@ fn row_name(module: ModuleId) -> String {
 /// Returns the losses of those modules that have any.
 pub(crate) async fn load(c: &mut MySqlConnection, modules: &[ModuleId]) -> Result<Losses, sqlx::Error> {
     let names = json::encode(&Vec::from_iter(modules.iter().map(|module| (module.0, row_name(*module)))));
-    let rows: Vec<(u32, String)> = sqlx::query_as(READ_LOSSES).bind(names).fetch_all(c).await?;
+    // The data server's privilege is new.
+    let rows: Vec<(u32, String)> =
+        until_migrated::<73, _>(sqlx::query_as(READ_LOSSES).bind(names).fetch_all(c).await)?;
     let mut losses = Losses::new();
     for (id, times) in rows {
         losses.insert(ModuleId(id), json::parse_or_log(&times, "tjob_memory.lost_samples", id.into()));

@@ -57,7 +57,7 @@ pub(crate) const CORE_TABLES: Grants = &[
     ("tevent_note", &[(Worker, "SD"), (Console, "SI")]),
     ("tgroup", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
     ("tjob", &[(Worker, "SIU"), (Console, "SU")]),
-    ("tjob_memory", &[(Worker, "SIU"), (Console, "S")]),
+    ("tjob_memory", &[(Data, "S"), (Worker, "SIU"), (Console, "S")]),
     ("tlimit_hit", &[(Data, "SIUD"), (Worker, "S"), (Console, "S")]),
     ("tmessage", &[(Data, "I"), (Worker, "SIUD"), (Console, "SIU")]),
     ("tmodule_state", &[(Data, "SIU"), (Network, "SIU"), (Worker, "SD"), (Console, "SIUD")]),

@@ -31,7 +31,7 @@ pub(crate) use edit::{backfill, delete, edit, lock, write};
 pub use layout::Layout;
 pub(crate) use layout::layout;
 pub(crate) use read::{
-    count, first, first_time_each, last, last_each, newest_each, next_module, owners, read,
+    count, first, first_time_each, first_with_damage, last, last_each, newest_each, next_module, owners, read,
 };
 pub(crate) use series::{Segment, Series};
 pub(crate) use sql::damaged;

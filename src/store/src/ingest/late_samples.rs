@@ -1,9 +1,10 @@
 //! Reads the stored samples around late samples, which must be merged into the existing series.
 
 use super::sample_marks::{self, MAX_MARKS};
+use crate::admin::lost_samples::{self, Losses};
 use crate::db::bulk::{delete_samples_sql, pad_keys};
 use crate::db::pool::run;
-use crate::db::samples::{self, Sample, Series};
+use crate::db::samples::{self, Sample};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::{ModuleId, SampleKey, StoredSeries, Value};
 use sqlx::AssertSqlSafe;
@@ -49,11 +50,12 @@ async fn adjacent_texts(
     Ok(rows.into_iter().map(|(id, at, n, text)| (ModuleId(id), (at, n), Value::Text(text))).collect())
 }
 
-/// Reads each module's last number up to its time, and the numbers after it.
+/// Reads each module's last number up to its time, the numbers after it, and where some are lost.
 async fn adjacent_numbers(
     c: &mut MySqlConnection,
     modules: &[(ModuleId, i64)],
-) -> Result<StoredRows, sqlx::Error> {
+) -> Result<(StoredRows, Losses), sqlx::Error> {
+    let mut losses = lost_samples::load(c, &Vec::from_iter(modules.iter().map(|module| module.0))).await?;
     let mut by_time: BTreeMap<i64, Vec<ModuleId>> = BTreeMap::new();
     for (module, since) in modules {
         by_time.entry(since + 1).or_default().push(*module);
@@ -66,19 +68,18 @@ async fn adjacent_numbers(
         rows.extend(before.into_iter().map(|(module, sample)| row(module, sample)));
         let all = samples::read(c, &modules, start..i64::MAX, MAX_NUMERIC_ROWS).await?;
         for module in modules {
-            let after: Vec<Sample> = match &all {
-                Some(all) => all
-                    .get(&module)
-                    .into_iter()
-                    .flat_map(Series::iter)
-                    .take(MAX_NUMERIC_ROWS as usize)
-                    .collect(),
-                None => samples::first(c, module, start..i64::MAX, MAX_NUMERIC_ROWS).await?,
+            let (after, damaged) = match all.as_ref().map(|all| all.get(&module)) {
+                Some(Some(series)) => {
+                    (Vec::from_iter(series.iter().take(MAX_NUMERIC_ROWS as usize)), series.damaged.clone())
+                }
+                Some(None) => continue,
+                None => samples::first_with_damage(c, module, start..i64::MAX, MAX_NUMERIC_ROWS).await?,
             };
             rows.extend(after.into_iter().map(|sample| row(module, sample)));
+            losses.entry(module).or_default().extend(damaged);
         }
     }
-    Ok(rows)
+    Ok((rows, losses))
 }
 
 /// Deletes texts that late samples made redundant. During a rolling update the DELETE privilege may be
@@ -112,9 +113,15 @@ impl Store {
         }
         let mut conn = self.acquire().await?;
         for chunk in modules.chunks(MODULES_PER_QUERY) {
-            let rows = run!(conn, "reading samples adjacent to late samples", |c| {
-                Ok(if text { adjacent_texts(c, chunk).await? } else { adjacent_numbers(c, chunk).await? })
+            let (rows, losses) = run!(conn, "reading samples adjacent to late samples", |c| {
+                Ok(match text {
+                    true => (adjacent_texts(c, chunk).await?, Losses::new()),
+                    false => adjacent_numbers(c, chunk).await?,
+                })
             })?;
+            for (module, times) in losses {
+                found.entry(module).or_default().losses.extend(times);
+            }
             for (module, key, value) in rows {
                 found.entry(module).or_default().rows.push((key, value));
             }
@@ -126,7 +133,7 @@ impl Store {
                 found.entry(module).or_default().marks.push(mark);
             }
         }
-        for StoredSeries { rows, marks, truncated_at } in found.values_mut() {
+        for StoredSeries { rows, marks, truncated_at, .. } in found.values_mut() {
             // A short chunk is padded with its last module, which produces duplicate rows.
             rows.sort_by_key(|(at, _)| *at);
             rows.dedup_by_key(|(at, _)| *at);

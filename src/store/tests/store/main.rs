@@ -15,6 +15,7 @@ mod downsampling;
 mod fence;
 mod history;
 mod lists;
+mod lost_samples;
 mod operations;
 mod plugins;
 mod policies;

@@ -116,6 +116,10 @@ impl SampleSink for Collected {
         self.0.push((at, value));
     }
 
+    fn interrupt(&mut self, at: i64) {
+        panic!("no samples are lost at {at}");
+    }
+
     fn has_overflowed(&self) -> bool {
         self.0.len() > 13_000
     }

@@ -63,7 +63,7 @@ pub(crate) async fn confirm_discard(view: View) -> Response {
     let dialog = DeletionDialog {
         title: tr("Discard the damaged samples?"),
         consequence: tr(
-            "Their periods will remain gaps in graphs, and count as unknown in reports by value.",
+            "Their periods will remain gaps in graphs, and count as unknown in reports by value. Alert rules and predictions will use the remaining samples.",
         ),
         button: tr("Discard damaged samples"),
         action: "/cluster/storage/discard",

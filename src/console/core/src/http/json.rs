@@ -20,6 +20,8 @@ use serde_json::{Value, json};
 pub const HISTORY_UNREACHABLE_HEADER: HeaderName = HeaderName::from_static("x-history-away");
 /// Response header that is set if samples are missing because their block is damaged.
 pub const DAMAGED_SAMPLES_HEADER: HeaderName = HeaderName::from_static("x-samples-damaged");
+/// Response header that is set if samples are missing because their damaged block was discarded.
+pub const DISCARDED_SAMPLES_HEADER: HeaderName = HeaderName::from_static("x-samples-discarded");
 
 /// Maximum size of a request body, in bytes.
 pub const MAX_BODY_BYTES: usize = 4 << 20;

@@ -82,7 +82,7 @@ async fn load_samples(
     let lists = vec![SampleList::default(); modules.len()];
     let (scanned, history_unavailable) = store.scan_period(modules, lists, period.clone()).await?;
     let mut loaded = LoadedSamples { history_unavailable, ..LoadedSamples::default() };
-    for (row, Scanned { sink, truncated, is_damaged }) in modules.iter().zip(scanned) {
+    for (row, Scanned { sink, truncated, is_damaged, is_discarded }) in modules.iter().zip(scanned) {
         if is_damaged {
             return refuse(format!(
                 "{} has damaged samples in this period; report by status",
@@ -95,6 +95,7 @@ async fn load_samples(
                 row.module.name
             ));
         }
+        loaded.is_discarded |= is_discarded;
         loaded.by_module.insert(row.module.id, sink.0);
     }
     Ok(loaded)

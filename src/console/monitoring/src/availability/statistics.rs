@@ -42,6 +42,7 @@ pub async fn calculate(
         store.scan_period(&input.selected.modules, builders, period.clone()).await?;
     let (mut results, mut oversized) = (Vec::new(), Vec::new());
     let is_damaged = scanned.iter().any(|one| one.is_damaged);
+    let is_discarded = scanned.iter().any(|one| one.is_discarded);
     for (row, Scanned { sink, truncated, .. }) in input.selected.modules.iter().zip(scanned) {
         oversized.extend(truncated.then_some(row));
         results.push(if truncated { Statistics::default() } else { sink.finish() });
@@ -59,6 +60,10 @@ pub async fn calculate(
     }
     if is_damaged {
         notes.push(tr("Some values are missing: their stored samples are damaged.").to_owned());
+    }
+    if is_discarded {
+        notes
+            .push(tr("Some values are missing: their stored samples were damaged and discarded.").to_owned());
     }
     if history_unavailable {
         notes.push(tr("Older values are missing: the history database is unreachable.").to_owned());

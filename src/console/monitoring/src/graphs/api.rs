@@ -66,6 +66,7 @@ pub(crate) async fn show(
         last: series.graph.last,
         truncated: series.truncated,
         damaged: series.is_damaged,
+        discarded: series.is_discarded,
         history_unreachable: series.history_unavailable,
     }))
 }

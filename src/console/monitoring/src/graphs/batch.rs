@@ -46,6 +46,7 @@ impl Graphs {
         html! {
             @if is_incomplete { (controls::history_unavailable_notice()) }
             @if self.histories.values().any(|history| history.is_damaged) { (controls::damage_notice()) }
+            @if self.histories.values().any(|history| history.is_discarded) { (controls::discard_notice()) }
         }
     }
 

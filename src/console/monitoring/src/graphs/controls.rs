@@ -40,6 +40,10 @@ pub(super) fn damage_notice() -> Html {
     html! { p.note role="status" { "Some values are missing: their stored samples are damaged." } }
 }
 
+pub(super) fn discard_notice() -> Html {
+    html! { p.note role="status" { "Some values are missing: their stored samples were damaged and discarded." } }
+}
+
 pub(super) fn history_unavailable_notice() -> Html {
     html! { p.note role="status" { strong { "The history database is unreachable. " } "Older samples or events are missing until it is available again." } }
 }

@@ -109,6 +109,7 @@ impl ModuleGraph {
         chart.marks = events.iter().map(|event| mark(module, event)).filter(is_shown).collect();
         history.truncated |= others.iter().any(|other| other.truncated);
         history.is_damaged |= others.iter().any(|other| other.is_damaged);
+        history.is_discarded |= others.iter().any(|other| other.is_discarded);
         history.history_unavailable |=
             events_unavailable || others.iter().any(|other| other.history_unavailable);
         Ok(ModuleGraph {
@@ -208,6 +209,7 @@ impl ModuleGraph {
             header { h2 { "Graph" } (picker::render(&self.options.range, &self.options.overlay_params())) }
             @if self.history.history_unavailable { div.pad { (controls::history_unavailable_notice()) } }
             @if self.history.is_damaged { div.pad { (controls::damage_notice()) } }
+            @if self.history.is_discarded { div.pad { (controls::discard_notice()) } }
             @for notice in self.comparison.notices() { div.pad { p.note { (notice) } } }
             @if self.chart.is_empty() {
                 div.empty { strong { "No data in this time range" } "Select another time range, or wait for the first sample." }

@@ -10,5 +10,8 @@ pub(crate) fn warnings(series: &ModuleHistory) -> impl Iterator<Item = &'static 
         .truncated
         .then_some("too many values: the end of the time range is missing; choose a shorter range");
     let damaged = series.is_damaged.then_some("some values are missing: their stored samples are damaged");
-    unreachable.into_iter().chain(truncated).chain(damaged)
+    let discarded = series
+        .is_discarded
+        .then_some("some values are missing: their stored samples were damaged and discarded");
+    unreachable.into_iter().chain(truncated).chain(damaged).chain(discarded)
 }

@@ -13,8 +13,8 @@ use elpis_console_collection::mibs::names::resolve_settings;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::json::{
-    ApiResult, DAMAGED_SAMPLES_HEADER, HISTORY_UNREACHABLE_HEADER, MAX_ROWS, command_changes, json_response,
-    list_changes, parse_body, parse_settings,
+    ApiResult, DAMAGED_SAMPLES_HEADER, DISCARDED_SAMPLES_HEADER, HISTORY_UNREACHABLE_HEADER, MAX_ROWS,
+    command_changes, json_response, list_changes, parse_body, parse_settings,
 };
 use elpis_console_core::http::paging::with_total;
 use elpis_console_core::http::query::Query;
@@ -122,7 +122,7 @@ pub(crate) async fn history(
             "the time range ends ({to}) before it begins ({from}); swap from and to"
         )));
     }
-    let elpis_store::Samples { rows, history_unavailable, is_damaged, .. } =
+    let elpis_store::Samples { rows, history_unavailable, is_damaged, is_discarded, .. } =
         store.newest_with_status(&module, (from, to), limit).await?;
     let sample = |(timestamp, value): (i64, elpis_monitor::Value)| {
         let value = match value {
@@ -137,6 +137,9 @@ pub(crate) async fn history(
     }
     if is_damaged {
         response.headers_mut().insert(DAMAGED_SAMPLES_HEADER, HeaderValue::from_static("true"));
+    }
+    if is_discarded {
+        response.headers_mut().insert(DISCARDED_SAMPLES_HEADER, HeaderValue::from_static("true"));
     }
     if history_unavailable {
         // Use a header so that the body stays the plain list that API clients expect.

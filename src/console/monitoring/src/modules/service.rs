@@ -30,7 +30,15 @@ pub(crate) async fn preview_thresholds(
     // The value in effect at the start of the day is the first sample.
     let before = stored.before.map(|(_, value)| (now - PREVIEW_RANGE_S, value));
     let samples: Vec<_> = before.into_iter().chain(stored.rows).collect();
-    Ok(preview_counts(&agent, &module, &samples, now))
+    // No status lasts across lost samples.
+    let (mut total, mut remaining) = (ThresholdPreview::default(), samples.as_slice());
+    for end in stored.losses.into_iter().chain([now]) {
+        let (known, later) = remaining.split_at(remaining.partition_point(|(at, _)| *at < end));
+        let counts = preview_counts(&agent, &module, known, end);
+        (total.critical, total.warning) = (total.critical + counts.critical, total.warning + counts.warning);
+        remaining = later;
+    }
+    Ok(total)
 }
 
 pub(crate) fn changes<Id>(

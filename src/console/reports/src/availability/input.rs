@@ -99,6 +99,8 @@ pub struct LoadedSamples {
     pub by_module: HashMap<ModuleId, Vec<(i64, f64)>>,
     /// Whether archived samples are missing.
     pub history_unavailable: bool,
+    /// Whether samples are missing because they were damaged and discarded.
+    pub is_discarded: bool,
 }
 
 /// Why a calculation has no result.

@@ -114,6 +114,9 @@ fn estimate_notes(definition: &Definition, input: &Input) -> Vec<String> {
     if input.has_samples_without_history(start) {
         notes.push("Estimated: the status history begins later than the samples, so earlier gaps of less than a day are not detected.".to_owned());
     }
+    if input.samples.is_discarded {
+        notes.push("Estimated: damaged samples were discarded, so their time counts as unknown.".to_owned());
+    }
     if input.samples.history_unavailable {
         notes.push(
             "Estimated: the history database is unreachable, so archived samples count as unknown."

@@ -397,6 +397,10 @@ impl Details<'_> {
         if series.iter().any(|(_, history)| history.is_damaged) {
             notes.push("Some values are missing: their stored samples are damaged.".to_owned());
         }
+        if series.iter().any(|(_, history)| history.is_discarded) {
+            notes
+                .push("Some values are missing: their stored samples were damaged and discarded.".to_owned());
+        }
         Ok(Content::Graph { series })
     }
 }

@@ -1,10 +1,11 @@
 //! Tests for a module's history: the time series API and the graph page.
 
 use crate::graph_interaction::{hover, point_in_plot};
+use crate::graph_layers::take_screenshots;
 use crate::support::driver::Driver;
 use crate::support::node::World;
 use crate::support::web::WebClient;
-use elpis_store::{COMPACTION_JOB, Writer};
+use elpis_store::{COMPACTION_JOB, DiscardDamagedBlocks, Writer};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -78,6 +79,40 @@ async fn api_returns_history_as_a_time_series() {
     let missing = web.get("/api/v1/modules/77777/data").await;
     assert!(missing.status == 404 && missing.text.contains("module 77777 not found"), "{}", missing.text);
     assert_eq!(WebClient::open(&world).await.get("/api/v1/modules/20/data").await.status, 401);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_gap_of_discarded_samples_has_its_reason() {
+    const REASON: &str = "their stored samples were damaged and discarded";
+    let driver = Driver::start("discarded-samples").await;
+    let (world, now) = start_with_history().await;
+    let (store, job) = (world.db.store().await.unwrap(), Writer::for_job(COMPACTION_JOB, 1));
+    let (day, time_limit) = ((now / DAY - 3) * DAY, Duration::from_secs(30));
+    store.acquire_job(&job, "Compacts samples", "n1").await.unwrap();
+    while store.compact_samples(&job, now, time_limit).await.unwrap().has_more {}
+    world.db.execute(&format!("UPDATE tsample_block SET number_base=7 WHERE day={day}")).await.unwrap();
+    assert_eq!(store.verify_blocks(&job, now, time_limit, true).await.unwrap(), 1);
+    store.run_command(&job, &DiscardDamagedBlocks, now).await.unwrap();
+    assert_eq!(store.verify_blocks(&job, now, time_limit, true).await.unwrap(), 0);
+
+    let mut web = WebClient::signed_in(&world).await;
+    let data = format!("/api/v1/modules/20/data?from={}", now - 7 * DAY);
+    let series: Value = serde_json::from_str(&web.get(&data).await.text).unwrap();
+    assert_eq!((&series["damaged"], &series["discarded"]), (&Value::from(false), &Value::from(true)));
+    let csv = format!("{data}&format=csv");
+    for path in [csv.as_str(), "/modules/20/graph.svg?span=7d", "/agents/id:1/graphs?span=7d"] {
+        assert!(web.get(path).await.text.contains("discarded"), "{path}");
+    }
+    assert!(!web.get("/modules/20?span=86400").await.text.contains(REASON));
+    for (limit, header) in [(200, "true"), (20, "")] {
+        let list = web.get(&format!("/api/v1/modules/20/history?limit={limit}")).await;
+        assert_eq!(list.header("x-samples-discarded"), header);
+    }
+
+    driver.goto(&format!("https://{}/modules/20?span=7d", world.listen)).await;
+    driver.sign_in(&world.password().await).await;
+    driver.wait_text(REASON).await;
+    take_screenshots(&driver, "module").await;
 }
 
 /// Prints the server-side response times that are recorded in `docs/measurements.md`.

@@ -62,3 +62,12 @@ fn the_weekly_pattern_needs_three_weeks_and_follows_the_wall_clock() {
     let (from, to) = weekly.ranges(now.as_second(), &zone)[0];
     assert_eq!(now.as_second() - (from + to) / 2, 7 * DAY - 3600);
 }
+
+#[test]
+fn the_time_of_lost_samples_does_not_flatten_a_trend() {
+    let mut samples = stored(3, |hour| 90.0 + hour as f64 / 2.4);
+    samples.retain(|(at, _)| !(NOW - DAY..NOW - 3600).contains(at));
+    samples.insert(samples.len() - 1, (NOW - DAY, f64::NAN));
+    let result = predict(prediction(&[("limit", "100")]), 3600, NOW, &samples);
+    assert!(result.value.is_some_and(|days| (days - 1.0).abs() < 1e-6), "{result:?}");
+}

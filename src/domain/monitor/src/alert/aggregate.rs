@@ -47,17 +47,25 @@ impl PeriodStart {
     }
 }
 
+/// An aggregate is unknown, because samples were lost and the period has no other value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SamplesLost;
+
 /// Calculates an aggregate from the samples since the start of a period. Those after its end count too, because an
-/// agent's clock may be slightly ahead.
+/// agent's clock may be slightly ahead. The time of lost samples is left out.
 #[derive(Clone, Copy, Debug)]
 pub struct AggregateBuilder {
     function: Aggregate,
     period: (i64, i64),
-    carried: Option<f64>,
-    first_at: Option<i64>,
-    last: Option<(i64, f64)>,
+    /// The value in effect, and since when.
+    current: Option<(i64, f64)>,
+    /// The last value that has counted.
+    last: Option<f64>,
     /// The sum, minimum or maximum of the samples. For the average: the sum of each value times its duration.
     total: f64,
+    /// The total of those durations, in seconds.
+    known_s: i64,
+    has_loss: bool,
 }
 
 impl AggregateBuilder {
@@ -68,58 +76,78 @@ impl AggregateBuilder {
             Aggregate::Min => f64::INFINITY,
             Aggregate::Max => f64::NEG_INFINITY,
         };
-        AggregateBuilder { function, period, carried, first_at: None, last: None, total }
+        let current = carried.map(|value| (period.0, value));
+        AggregateBuilder { function, period, current, last: None, total, known_s: 0, has_loss: false }
     }
 
     /// Returns the aggregate, or `None` if the module had no value in the period.
-    pub fn finish(self) -> Option<f64> {
-        let AggregateBuilder { function, period: (from, to), carried, total, .. } = self;
-        let Some((first_at, (_, last))) = self.first_at.zip(self.last) else {
-            return if function == Aggregate::Sum { Some(0.0) } else { carried };
-        };
-        let carried = carried.filter(|_| first_at > from);
-        Some(match function {
-            Aggregate::Sum => total,
-            Aggregate::Min => carried.map_or(total, |carried| carried.min(total)),
-            Aggregate::Max => carried.map_or(total, |carried| carried.max(total)),
-            Aggregate::Avg => match (carried, total + self.weighted_last(to)) {
-                (Some(carried), total) => {
-                    (total + carried * (first_at - from) as f64) / (to.max(first_at) - from) as f64
-                }
-                (None, total) if to > first_at => total / (to - first_at) as f64,
-                (None, _) => last,
-            },
-        })
+    ///
+    /// # Errors
+    /// If it may have had one that is lost.
+    pub fn finish(mut self) -> Result<Option<f64>, SamplesLost> {
+        self.end_current(i64::MAX);
+        match (self.function, self.last) {
+            (_, None) if self.has_loss => Err(SamplesLost),
+            (Aggregate::Avg, Some(_)) if self.known_s > 0 => Ok(Some(self.total / self.known_s as f64)),
+            (Aggregate::Avg, last) => Ok(last),
+            (Aggregate::Sum, _) | (_, Some(_)) => Ok(Some(self.total)),
+            (_, None) => Ok(None),
+        }
     }
 
-    /// Returns the last value times its duration within the period, if it lasts until the given time.
-    fn weighted_last(&self, until: i64) -> f64 {
-        self.last.map_or(0.0, |(at, value)| value * (until.min(self.period.1) - at).max(0) as f64)
+    /// Counts the time for which the current value lasted. A sum has only the samples themselves.
+    fn end_current(&mut self, until: i64) {
+        let Some((since, value)) = self.current.take() else { return };
+        if self.function == Aggregate::Sum || until <= self.period.0 {
+            return;
+        }
+        self.include(value);
+        if self.function == Aggregate::Avg {
+            let seconds = (until.min(self.period.1) - since).max(0);
+            self.total += value * seconds as f64;
+            self.known_s += seconds;
+        }
+    }
+
+    fn include(&mut self, value: f64) {
+        self.last = Some(value);
+        match self.function {
+            Aggregate::Sum => self.total += value,
+            Aggregate::Min => self.total = self.total.min(value),
+            Aggregate::Max => self.total = self.total.max(value),
+            Aggregate::Avg => {}
+        }
     }
 }
 
 impl SampleSink for AggregateBuilder {
     fn push(&mut self, at: i64, value: f64) {
-        self.total = match self.function {
-            Aggregate::Sum => self.total + value,
-            Aggregate::Min => self.total.min(value),
-            Aggregate::Max => self.total.max(value),
-            Aggregate::Avg => self.total + self.weighted_last(at),
-        };
-        (self.first_at, self.last) = (self.first_at.or(Some(at)), Some((at, value)));
+        self.end_current(at);
+        self.include(value);
+        self.current = Some((at, value));
     }
 
     fn push_run(&mut self, run: &SampleRun) -> bool {
-        self.total = match self.function {
-            Aggregate::Min => self.total.min(run.min),
-            Aggregate::Max => self.total.max(run.max),
-            Aggregate::Avg if run.last.0 <= self.period.1 => {
-                self.total + self.weighted_last(run.first.0) + run.weighted_sum
-            }
-            Aggregate::Sum | Aggregate::Avg => return false,
-        };
-        (self.first_at, self.last) = (self.first_at.or(Some(run.first.0)), Some(run.last));
+        if self.function == Aggregate::Sum || (self.function == Aggregate::Avg && run.last.0 > self.period.1)
+        {
+            return false;
+        }
+        self.end_current(run.first.0);
+        self.include(run.min);
+        self.include(run.max);
+        if self.function == Aggregate::Avg {
+            self.total += run.weighted_sum;
+            self.known_s += run.seconds();
+        }
+        (self.current, self.last) = (Some(run.last), Some(run.last.1));
         true
+    }
+
+    fn interrupt(&mut self, at: i64) {
+        self.end_current(at);
+        // The lost samples are of one UTC day. After it, only their last value is missing, which a sum does not need.
+        let day = |at: i64| at.div_euclid(86_400);
+        self.has_loss |= self.function != Aggregate::Sum || day(at) >= day(self.period.0);
     }
 }
 
@@ -145,12 +173,35 @@ mod tests {
             [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg].map(|function| {
                 let mut builder = AggregateBuilder::new(function, (0, 100), carried);
                 samples.iter().for_each(|&(at, value)| builder.push(at, value));
-                builder.finish()
+                builder.finish().unwrap()
             })
         };
         assert_eq!(of(Some(95.0), &[]), [0.0, 95.0, 95.0, 95.0].map(Some));
         assert_eq!(of(Some(10.0), &[(90, 100.0)]), [100.0, 10.0, 100.0, 19.0].map(Some));
         assert_eq!(of(Some(1.0), &[(0, 4.0), (103, 6.0)]), [10.0, 4.0, 6.0, 4.0].map(Some));
         assert_eq!(of(None, &[]), [Some(0.0), None, None, None]);
+    }
+
+    #[test]
+    fn the_time_of_lost_samples_has_no_value() {
+        const FROM: i64 = 86_400 + 1000;
+        let of = |lost_at: i64, samples: &[(i64, f64)]| {
+            [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg].map(|function| {
+                let mut builder = AggregateBuilder::new(function, (FROM, FROM + 100), Some(10.0));
+                builder.interrupt(FROM + lost_at);
+                samples.iter().for_each(|&(at, value)| builder.push(FROM + at, value));
+                builder.finish()
+            })
+        };
+        let (known, lost) = (|value: f64| Ok(Some(value)), Err(SamplesLost));
+        assert_eq!(of(10, &[(90, 100.0)]), [100.0, 10.0, 100.0, 55.0].map(known));
+        assert_eq!(of(-5, &[(90, 100.0)]), [100.0; 4].map(known));
+        assert_eq!(of(10, &[]), [lost, known(10.0), known(10.0), known(10.0)]);
+        assert_eq!(of(0, &[]), [lost; 4]);
+        assert_eq!(
+            of(-2000, &[]),
+            [known(0.0), lost, lost, lost],
+            "a sum needs no samples of the day before"
+        );
     }
 }

@@ -38,7 +38,12 @@ impl Server {
         let rows: Vec<_> = rows.map(|(at, value)| (*at, value.clone())).collect();
         let marks = self.marks.range(..=since).next_back().into_iter().chain(self.marks.range(since + 1..));
         let truncated_at = self.rows.range(split..).nth(7).map(|(at, _)| at.0);
-        let stored = StoredSeries { rows, marks: marks.map(|(_, mark)| *mark).collect(), truncated_at };
+        let stored = StoredSeries {
+            rows,
+            marks: marks.map(|(_, mark)| *mark).collect(),
+            truncated_at,
+            losses: Vec::new(),
+        };
         RecentSeries::new(&self.state, since, stored)
     }
 
@@ -128,4 +133,30 @@ fn repeated_reading_does_not_change_differences() {
         server.receive(START + i64::from(step) * INTERVAL_S, step * 10);
     }
     assert_eq!(Vec::from_iter(server.rows.into_values()), [Value::Number(10.0)]);
+}
+
+#[test]
+fn a_late_sample_neither_restores_nor_continues_a_value_across_lost_rows() {
+    let mut server = Server::new("generic_data");
+    server.receive(START + 3000, 7);
+    let row = |at: i64, value: f64| ((START + at, 0), Value::Number(value));
+    let insert = |at: i64, raw: &str, marked: &[i64]| {
+        let mark = |at: &i64| {
+            let sample = AcceptedSample { time: START + at, reading: None };
+            SampleMark { sample, has_value: true, ends_gap: true }
+        };
+        let stored = StoredSeries {
+            rows: vec![row(0, 1.0), row(3000, 7.0)],
+            marks: marked.iter().map(mark).collect(),
+            truncated_at: None,
+            losses: vec![START + 1000],
+        };
+        let mut series = RecentSeries::new(&server.state, START + at, stored);
+        series.insert_late(&server.module, raw, START + at).unwrap().rows
+    };
+    let only = |at: i64, value: f64| vec![((START + at, 0), Some(Value::Number(value)))];
+    assert_eq!(insert(1500, "5", &[2000]), only(1500, 5.0), "the value at the mark is not known");
+    assert_eq!(insert(500, "7", &[]), only(500, 7.0), "the row that ends the lost time remains");
+    assert_eq!(insert(1500, "1", &[]), only(1500, 1.0), "the previous value may have changed");
+    assert_eq!(insert(2500, "1", &[2000]), only(2500, 1.0));
 }

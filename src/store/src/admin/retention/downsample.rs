@@ -11,6 +11,7 @@ pub(crate) mod settings;
 pub use settings::{CompactionSettings, CompactionSkipReason, SetCompaction};
 
 use crate::admin::jobs::SAVE_JOB_STATE;
+use crate::admin::lost_samples;
 use crate::db::bulk::finite;
 use crate::db::pool::read;
 use crate::db::samples::{self, Edit, Sample};
@@ -22,6 +23,7 @@ use elpis_monitor::downsample::{DownsampleChanges, NumericRow, can_downsample, d
 use elpis_monitor::{Module, ModuleId, ModuleType};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -202,6 +204,7 @@ async fn compact_batch(
     };
     let ids: Vec<ModuleId> = modules.iter().map(|module| ModuleId(module.0)).collect();
     samples::lock(c, &ids).await?;
+    let discarded = lost_samples::load(c, &ids).await?;
     let started = Instant::now();
     'block: for (module, id_type) in modules {
         if *module != pass.module {
@@ -213,14 +216,18 @@ async fn compact_batch(
             }
             let from = pass.at.max(progress.downsampled_before).max(config.held_before);
             let module = ModuleId(*module);
-            let old = samples::first(c, module, from..pass.cutoff, ROWS_PER_QUERY).await?;
+            let (old, mut losses) =
+                samples::first_with_damage(c, module, from..pass.cutoff, ROWS_PER_QUERY).await?;
+            losses.extend(discarded.get(&module).into_iter().flatten());
             let mut rows: Vec<NumericRow> =
                 old.into_iter().map(|sample| (sample.key(), sample.value)).collect();
             let resume_at = resume_point(&mut rows, config.step_s());
-            let changes = downsample_rows(&rows, config.step_s());
-            deleted += changes.deleted.len();
-            inserted += changes.inserted.len();
-            add_edit(&mut edits, module, changes);
+            for rows in between_losses(&rows, &losses) {
+                let changes = downsample_rows(rows, config.step_s());
+                deleted += changes.deleted.len();
+                inserted += changes.inserted.len();
+                add_edit(&mut edits, module, changes);
+            }
             match resume_at {
                 Some(at) => pass.at = at,
                 None => break,
@@ -235,6 +242,14 @@ async fn compact_batch(
     let memory = crate::db::json::encode(&progress);
     sqlx::query(SAVE_JOB_STATE).bind(w.job()).bind(memory).execute(&mut *c).await?;
     Ok(Ok(BatchOutcome { progress, deleted, inserted }))
+}
+
+/// Splits rows wherever samples are lost, because an average would give that time the previous value. Performs no I/O.
+fn between_losses<'a>(rows: &'a [NumericRow], losses: &BTreeSet<i64>) -> Vec<&'a [NumericRow]> {
+    let is_continuous = |row: &NumericRow, next: &NumericRow| {
+        losses.range(row.0.0 + 1..).next().is_none_or(|at| *at > next.0.0)
+    };
+    rows.chunk_by(is_continuous).collect()
 }
 
 /// Adds the changes to the module's edit. It names single keys, because a range could remove a sample that was appended
@@ -318,5 +333,11 @@ mod tests {
         assert_eq!((resume_point(&mut rows, 3600), rows.len()), (None, 960));
         let mut rows = every(1);
         assert_eq!((resume_point(&mut rows, 3600), rows.len()), (Some(1000), 1000));
+    }
+
+    #[test]
+    fn no_average_spans_lost_samples() {
+        let rows = [0, 10, 10, 50, 60].map(|at| ((at, 0), 1.0));
+        assert_eq!(between_losses(&rows, &BTreeSet::from([0, 20, 70])), [&rows[..3], &rows[3..]]);
     }
 }

@@ -232,22 +232,32 @@ pub(crate) async fn first(
     range: Range<i64>,
     limit: u32,
 ) -> Result<Vec<Sample>, sqlx::Error> {
-    let series = read_end(c, module, range, Order::OldestFirst, limit as usize).await?;
-    Ok(series.iter().take(limit as usize).collect())
+    Ok(first_with_damage(c, module, range, limit).await?.0)
 }
 
-/// Returns a module's newest samples in `range`, in descending order, and whether a damaged block is among them.
+/// Like [`first`], with the starts of the damaged blocks among them, and perhaps of some later ones.
+pub(crate) async fn first_with_damage(
+    c: &mut MySqlConnection,
+    module: ModuleId,
+    range: Range<i64>,
+    limit: u32,
+) -> Result<(Vec<Sample>, BTreeSet<i64>), sqlx::Error> {
+    let series = read_end(c, module, range, Order::OldestFirst, limit as usize).await?;
+    let samples = series.iter().take(limit as usize).collect();
+    Ok((samples, series.damaged))
+}
+
+/// Returns a module's newest samples in `range`, in descending order, with the starts of the damaged blocks among them,
+/// and perhaps of some earlier ones.
 pub(crate) async fn last(
     c: &mut MySqlConnection,
     module: ModuleId,
     range: Range<i64>,
     limit: u32,
-) -> Result<(Vec<Sample>, bool), sqlx::Error> {
+) -> Result<(Vec<Sample>, BTreeSet<i64>), sqlx::Error> {
     let series = read_end(c, module, range, Order::NewestFirst, limit as usize).await?;
-    let samples = Vec::from_iter(series.iter().rev().take(limit as usize));
-    let oldest =
-        samples.last().filter(|_| samples.len() == limit as usize).map_or(i64::MIN, |sample| sample.at);
-    Ok((samples, series.damaged.last().is_some_and(|at| *at > oldest)))
+    let samples = series.iter().rev().take(limit as usize).collect();
+    Ok((samples, series.damaged))
 }
 
 /// Returns a series that is complete for `limit` samples from one end.

@@ -4,7 +4,7 @@ use crate::db::pool::QUERY_TIMEOUT;
 use crate::monitoring::graphs::samples::scan::{ScanLimits, scan_timeout};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
-use elpis_monitor::alert::{Aggregate, AggregateBuilder};
+use elpis_monitor::alert::{Aggregate, AggregateBuilder, SamplesLost};
 use std::collections::HashMap;
 
 /// Maximum number of modules that share one timeout. Each may have a month of samples.
@@ -25,7 +25,7 @@ impl Store {
         function: Aggregate,
         modules: &[ModuleId],
         (from, to): (i64, i64),
-    ) -> Result<HashMap<ModuleId, f64>, StoreError> {
+    ) -> Result<HashMap<ModuleId, Result<f64, SamplesLost>>, StoreError> {
         let reader = self.sample_reader();
         let carried = reader.last_unarchived(modules, from - LOOKBACK_S..from).await?;
         let builder = |id| {
@@ -37,14 +37,15 @@ impl Store {
         };
         let sinks: Vec<_> = modules.iter().map(|id| (*id, builder(*id))).collect();
         let limits = ScanLimits { total: QUERY_TIMEOUT, history: None };
-        let (scanned, _) = reader.scan(sinks, from..to + LOOKAHEAD_S, limits).await?;
+        let (scanned, _) = reader.scan(sinks, &carried, from..to + LOOKAHEAD_S, limits).await?;
         if scanned.iter().any(|one| one.truncated) {
             return Err(scan_timeout());
         }
-        if scanned.iter().any(|one| one.is_damaged) || carried.values().any(Option::is_none) {
+        if scanned.iter().any(|one| one.is_damaged) {
             let text = "some of the module's samples are damaged; run `elpis job run compaction`, then `elpis database show`";
             return Err(crate::db::samples::damaged(text.to_owned()).into());
         }
-        Ok(modules.iter().zip(scanned).filter_map(|(id, one)| Some((*id, one.sink.finish()?))).collect())
+        let results = modules.iter().zip(scanned);
+        Ok(results.filter_map(|(id, one)| Some((*id, one.sink.finish().transpose()?))).collect())
     }
 }

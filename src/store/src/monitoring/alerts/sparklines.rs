@@ -4,7 +4,7 @@ use crate::monitoring::graphs::samples::scan::ScanLimits;
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
 use elpis_monitor::graph::{Graph, GraphBuilder, Window};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 /// Maximum number of sparklines that are read at once.
@@ -27,13 +27,12 @@ impl Store {
         let (modules, (from, to)) = (&modules[..modules.len().min(MAX_MODULES)], window.span());
         let reader = self.sample_reader();
         let carried = reader.last_unarchived(modules, from - LOOKBACK_S..from).await?;
-        let carried = BTreeMap::from_iter(carried.into_iter().filter_map(|(id, sample)| Some((id, sample?))));
         let builder = |id| {
-            let before = carried.get(&id).map(|sample| (sample.at, sample.value));
+            let before = carried.get(&id).copied().flatten().map(|sample| (sample.at, sample.value));
             GraphBuilder::new(window, before, None).without_percentile()
         };
         let sinks: Vec<_> = modules.iter().map(|id| (*id, builder(*id))).collect();
-        let (scanned, _) = reader.scan_with_losses(sinks, &carried, from..to, LIMITS).await?;
+        let (scanned, _) = reader.scan(sinks, &carried, from..to, LIMITS).await?;
         let complete = modules.iter().zip(scanned).filter(|(_, one)| !one.truncated);
         let graphs = complete.map(|(id, one)| (*id, one.sink.finish(None)));
         Ok(graphs.filter(|(_, graph)| !graph.buckets.is_empty()).collect())

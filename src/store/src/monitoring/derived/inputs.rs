@@ -264,16 +264,19 @@ impl Store {
         let reader = self.sample_reader();
         // The value at the start of the range may have been stored up to a day earlier.
         let earlier = (range.0 - 2 * elpis_monitor::UNCHANGED_STORE_INTERVAL_S, range.0);
-        let crate::Samples { mut rows, history_unavailable, is_damaged, .. } =
-            reader.newest_with_status(&module, range, MAX_SAMPLES).await?;
-        let mut is_incomplete = history_unavailable || is_damaged;
-        if rows.len() < MAX_SAMPLES as usize {
-            let before = reader.newest_with_status(&module, earlier, 1).await?;
-            rows.extend(before.rows);
-            is_incomplete |= before.history_unavailable || before.is_damaged;
+        let mut parts = vec![reader.newest_with_status(&module, range, MAX_SAMPLES).await?];
+        if parts[0].rows.len() < MAX_SAMPLES as usize {
+            parts.push(reader.newest_with_status(&module, earlier, 1).await?);
+        }
+        if parts.iter().any(|part| part.history_unavailable) {
+            return Ok(None);
         }
         let number = |(at, value)| if let Value::Number(number) = value { Some((at, number)) } else { None };
-        Ok((!is_incomplete)
-            .then(|| Window { range, samples: rows.into_iter().rev().filter_map(number).collect() }))
+        let mut samples =
+            Vec::from_iter(parts.iter().flat_map(|part| &part.losses).map(|at| (*at, f64::NAN)));
+        samples.extend(parts.into_iter().flat_map(|part| part.rows).rev().filter_map(number));
+        // The sort is stable, so a sample ends a loss of the same second.
+        samples.sort_by_key(|sample| sample.0);
+        Ok(Some(Window { range, samples }))
     }
 }

@@ -31,6 +31,8 @@ pub struct ModuleHistory {
     pub truncated: bool,
     /// Whether samples are missing because their block is damaged.
     pub is_damaged: bool,
+    /// Whether samples are missing because their damaged block was discarded.
+    pub is_discarded: bool,
     /// Whether the history database is unreachable, so that the oldest samples are missing.
     pub history_unavailable: bool,
 }
@@ -73,7 +75,7 @@ impl SampleReader<'_> {
     pub async fn module_history(&self, module: &Module, window: Window) -> Result<ModuleHistory, StoreError> {
         let graphs = if module.is_text() {
             let ((sink, truncated), history_unavailable) = self.count_graph(module, window).await?;
-            (vec![Scanned { sink, truncated, is_damaged: false }], history_unavailable)
+            (vec![Scanned { sink, truncated, is_damaged: false, is_discarded: false }], history_unavailable)
         } else {
             self.numeric_graphs(&[module], window, Detail::Full).await?
         };
@@ -128,7 +130,7 @@ impl SampleReader<'_> {
             self.carried_samples(modules, from - MAX_CARRY_OVER_S..from).await?;
         let (mut sinks, mut end) = (Vec::new(), to);
         for (module, interval_s) in modules.iter().zip(intervals) {
-            let before = carried.get(&module.id).map(|sample| (sample.at, sample.value));
+            let before = carried.get(&module.id).copied().flatten().map(|sample| (sample.at, sample.value));
             let mut builder = GraphBuilder::new(window, before, interval_s);
             match detail {
                 // A sample up to one interval after the window is its last value.
@@ -138,12 +140,13 @@ impl SampleReader<'_> {
             sinks.push((module.id, GraphSink { builder, window_end: to, after: None }));
         }
         let limits = ScanLimits { total: QUERY_TIMEOUT + TOTAL_TIMEOUT, history: Some(TOTAL_TIMEOUT) };
-        let (scanned, history_unavailable) =
-            self.scan_with_losses(sinks, &carried, from..end, limits).await?;
-        let graphs = scanned.into_iter().map(|Scanned { sink, truncated, is_damaged }| {
+        let (scanned, history_unavailable) = self.scan(sinks, &carried, from..end, limits).await?;
+        let graphs = scanned.into_iter().map(|Scanned { sink, truncated, is_damaged, is_discarded }| {
             let graph = sink.builder.finish(sink.after);
+            // The loss may be just after the window.
+            let is_discarded = is_discarded && !graph.gaps.is_empty();
             let sink = Graph { last: graph.last.filter(|_| detail == Detail::Full), ..graph };
-            Scanned { sink, truncated, is_damaged }
+            Scanned { sink, truncated, is_damaged, is_discarded }
         });
         Ok((graphs.collect(), history_unavailable || carried_unavailable))
     }
@@ -157,12 +160,13 @@ impl SampleReader<'_> {
         let (recorded, events_unavailable) =
             self.store().recorded_unknown_periods(modules, window.span()).await?;
         let histories = graphs.into_iter().zip(recorded).map(
-            |(Scanned { sink: graph, truncated, is_damaged }, recorded)| ModuleHistory {
+            |(Scanned { sink: graph, truncated, is_damaged, is_discarded }, recorded)| ModuleHistory {
                 unknown: unknown_periods(&[], &[graph.gaps.clone(), recorded].concat(), window.span()),
                 graph,
                 is_downsampled: false,
                 truncated,
                 is_damaged,
+                is_discarded,
                 history_unavailable: samples_unavailable || events_unavailable,
             },
         );

@@ -1,6 +1,8 @@
 //! The reader through which all code gets the stored samples that it displays or calculates with. `list` returns one
 //! module's samples, and `scan` streams those of many modules into calculations.
 //!
+//! Neither lets a value last across a damaged or discarded block (`losses`).
+//!
 //! Both query the main database first, and only then look up what has been archived. Samples that move to the history
 //! database meanwhile are therefore never missed ([`crate::admin::history`]).
 

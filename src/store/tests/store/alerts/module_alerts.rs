@@ -183,7 +183,7 @@ async fn aggregates_are_time_weighted() {
         let values = world.store.aggregates(function, &[load, idle], (NOW - 100, NOW)).await.unwrap();
         assert_eq!(
             (values[&load], values.get(&idle)),
-            (expected, (function == Aggregate::Sum).then_some(&0.0)),
+            (Ok(expected), (function == Aggregate::Sum).then_some(&Ok(0.0))),
             "{function:?}"
         );
     }

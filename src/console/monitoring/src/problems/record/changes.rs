@@ -102,6 +102,14 @@ async fn compare(
             .warnings
             .push(tr("The history database is unreachable, so samples may be missing.").to_owned());
     }
+    if scanned.iter().any(|one| one.is_damaged) {
+        changes.warnings.push(tr("Some values are missing: their stored samples are damaged.").to_owned());
+    }
+    if scanned.iter().any(|one| one.is_discarded) {
+        changes
+            .warnings
+            .push(tr("Some values are missing: their stored samples were damaged and discarded.").to_owned());
+    }
     let complete = rows.iter().zip(scanned).filter(|(_, one)| !one.truncated);
     let compared: Vec<_> = complete
         .filter_map(|(row, one)| Some((&row.module, one.sink.deviation(&row.module.unit)?)))

@@ -19,7 +19,7 @@ use anyhow::{Result, ensure};
 use clap::Arg;
 use elpis_api::common::FoundObject;
 use elpis_api::modules::{Module, ModuleDetail};
-use elpis_console::DAMAGED_SAMPLES_HEADER;
+use elpis_console::{DAMAGED_SAMPLES_HEADER, DISCARDED_SAMPLES_HEADER};
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 
@@ -125,8 +125,10 @@ async fn warn_about_missing_values(cluster: &ClusterClient, call: &Call, rows: &
         let (from, to) = (call.values.get("from"), call.values.get("to"));
         let query = json!({ "from": from, "to": to, "limit": considered_samples(call.page) });
         match cluster.download(&with_query(&path, &query)).await {
-            Ok((headers, _)) if headers.contains_key(DAMAGED_SAMPLES_HEADER) => warn_damaged(),
-            Ok(_) => {}
+            Ok((headers, _)) => warn_if_lost(
+                headers.contains_key(DAMAGED_SAMPLES_HEADER),
+                headers.contains_key(DISCARDED_SAMPLES_HEADER),
+            ),
             Err(error) => output::print_error(&format!(
                 "elpis: cannot determine whether stored samples are damaged: {error:#}"
             )),
@@ -143,8 +145,15 @@ fn considered_samples(page: PageOptions) -> u32 {
     page.log_limit().saturating_add(page.offset.unwrap_or(0)).clamp(1, MAX_SAMPLES)
 }
 
-fn warn_damaged() {
-    output::print_error("elpis: some values are missing, because their stored samples are damaged");
+fn warn_if_lost(is_damaged: bool, is_discarded: bool) {
+    if is_damaged {
+        output::print_error("elpis: some values are missing, because their stored samples are damaged");
+    }
+    if is_discarded {
+        output::print_error(
+            "elpis: some values are missing, because their stored samples were damaged and discarded",
+        );
+    }
 }
 
 async fn ensure_check(cluster: &ClusterClient, call: &mut Call) -> Result<()> {

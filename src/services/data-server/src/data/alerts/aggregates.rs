@@ -17,8 +17,32 @@ const RETRY_DELAY_MS: i64 = 2_000;
 /// Minimum interval between events about failed reads, in milliseconds.
 const ERROR_EVENT_INTERVAL_MS: i64 = 3_600_000;
 
+/// Why a request has no result. Its rule keeps its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AggregateError {
+    Unreadable(String),
+    /// The period's samples were discarded, and none has been stored since.
+    SamplesLost,
+}
+
+impl AggregateError {
+    fn event_text(&self) -> String {
+        match self {
+            AggregateError::Unreadable(error) => format!(
+                "an alert rule is not evaluated, because its aggregate could not be read ({error}); if this persists, \
+                 give the rule a shorter period"
+            ),
+            AggregateError::SamplesLost => {
+                "an alert rule is not evaluated until the module stores its next sample, \
+                because those of the rule's period were damaged and discarded"
+                    .to_owned()
+            }
+        }
+    }
+}
+
 /// A request with its aggregate value or read error.
-pub(crate) type AggregateResult = (AggregateRequest, Result<Option<f64>, String>);
+pub(crate) type AggregateResult = (AggregateRequest, Result<Option<f64>, AggregateError>);
 /// The requests of one read.
 pub(crate) type AggregateRequests = Vec<AggregateRequest>;
 
@@ -109,10 +133,7 @@ impl Alerts {
             if now_ms >= queue.next_report_ms {
                 queue.next_report_ms = now_ms + ERROR_EVENT_INTERVAL_MS;
                 let name = agent.modules.get(index).map_or("", |cached| &cached.settings.name);
-                let text = format!(
-                    "an alert rule is not evaluated, because its aggregate could not be read ({error}); if this persists, \
-                     give the rule a shorter period"
-                );
+                let text = error.event_text();
                 batch.add_event(error_event(Some(&agent.agent), Some(module), name, &text, eval.0.now));
             }
         }

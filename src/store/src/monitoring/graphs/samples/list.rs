@@ -1,6 +1,7 @@
 //! Lists the oldest or newest samples of one numeric or text module.
 
 use super::archived_value_may_last;
+use super::losses::in_effect;
 use crate::admin::history::{PartialResult, query_history};
 use crate::db::pool::read;
 use crate::db::samples::{self, Key};
@@ -10,6 +11,8 @@ use elpis_monitor::graph::{CountGraphBuilder, Graph, Window};
 use elpis_monitor::{Module, Value};
 use futures_util::TryStreamExt;
 use sqlx::mysql::MySqlConnection;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Maximum number of samples held in memory at once. It exceeds the number that a module can have in one second.
 const MAX_SAMPLES: u32 = 100_000;
@@ -30,7 +33,7 @@ statements! {
 /// The stored samples of a module in a time range.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Samples {
-    /// The last sample before the range, regardless of its age.
+    /// The last sample before the range, regardless of its age, unless later ones before the range are lost.
     pub before: Option<(i64, Value)>,
     /// The samples in the range, in ascending order unless the newest were requested.
     pub rows: Vec<(i64, Value)>,
@@ -40,8 +43,36 @@ pub struct Samples {
     pub truncated: bool,
     /// Whether the history database is unreachable, so that the oldest samples are missing.
     pub history_unavailable: bool,
-    /// Whether a damaged block was skipped. Only [`SampleReader::newest_with_status`] sets it.
+    /// Whether samples are missing because their block is damaged.
     pub is_damaged: bool,
+    /// Whether samples are missing because their damaged block was discarded.
+    pub is_discarded: bool,
+    /// The times from which the value is unknown for either reason, until the next sample. In ascending order.
+    pub losses: Vec<i64>,
+}
+
+impl Samples {
+    /// Adds the losses in `range`, given the starts of all damaged and discarded blocks. `carried_at` is the time of the
+    /// last sample before the range.
+    fn with_losses(
+        mut self,
+        [damaged, discarded]: [&BTreeSet<i64>; 2],
+        carried_at: Option<i64>,
+        range: Range<i64>,
+    ) -> Samples {
+        let (damaged, mut discarded) =
+            (in_effect(damaged, carried_at, &range), in_effect(discarded, carried_at, &range));
+        if damaged.iter().chain(&discarded).any(|at| *at < range.start) {
+            self.before = None;
+        }
+        if !discarded.is_empty() {
+            let sampled = BTreeSet::from_iter(self.rows.iter().map(|row| row.0));
+            discarded.retain(|at| !sampled.contains(&range.start.max(*at)));
+        }
+        (self.is_damaged, self.is_discarded) = (!damaged.is_empty(), !discarded.is_empty());
+        let losses = BTreeSet::from_iter(damaged.into_iter().chain(discarded).map(|at| range.start.max(at)));
+        Samples { losses: losses.into_iter().collect(), ..self }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,29 +87,30 @@ struct Page {
     rows: Vec<(i64, Value)>,
     /// Whether further texts were omitted because of their size.
     is_oversized: bool,
-    is_damaged: bool,
+    /// The starts of the damaged blocks among the rows, and perhaps of some beyond them.
+    damaged: BTreeSet<i64>,
     history_unavailable: bool,
 }
 
-/// Reads from one database. Texts end with the first one that exceeds [`MAX_TEXT_BYTES`] in total. Also returns whether
-/// the newest samples have a damaged block among them.
+/// Reads from one database. Texts end with the first one that exceeds [`MAX_TEXT_BYTES`] in total. Also returns
+/// [`Page::damaged`].
 async fn fetch(
     c: &mut MySqlConnection,
     module: &Module,
     selection: Selection,
     (from, to): (i64, i64),
     limit: u32,
-) -> Result<(Vec<(Key, Value)>, bool), StoreError> {
+) -> Result<(Vec<(Key, Value)>, BTreeSet<i64>), StoreError> {
     if !module.is_text() {
-        let (numbers, is_damaged) = match selection {
+        let (numbers, damaged) = match selection {
             Selection::Oldest | Selection::OldestTimes => {
-                (samples::first(c, module.id, from..to, limit).await?, false)
+                samples::first_with_damage(c, module.id, from..to, limit).await?
             }
             Selection::Newest => samples::last(c, module.id, from..to, limit).await?,
         };
         return Ok((
             numbers.iter().map(|sample| (sample.key(), Value::Number(sample.value))).collect(),
-            is_damaged,
+            damaged,
         ));
     }
     let query = sqlx::query_as::<_, (i64, String, u16)>(match selection {
@@ -94,7 +126,7 @@ async fn fetch(
             texts.push(((at, n), Value::Text(text)));
         }
     }
-    Ok((texts, false))
+    Ok((texts, BTreeSet::new()))
 }
 
 impl SampleReader<'_> {
@@ -107,7 +139,7 @@ impl SampleReader<'_> {
         range: (i64, i64),
         limit: u32,
     ) -> Result<Page, StoreError> {
-        let (mut rows, mut is_damaged) =
+        let (mut rows, mut damaged) =
             read!(self.0, "reading samples", |c| fetch(c, module, selection, range, limit).await)?;
         let boundary = self.0.sample_boundary(module.is_text()).await?;
         let oldest_needed = match rows.last() {
@@ -119,9 +151,9 @@ impl SampleReader<'_> {
             let archived =
                 query_history!(self.0, &boundary, |c| fetch(c, module, selection, range, limit).await);
             history_unavailable = archived.is_none();
-            let (archived, is_archive_damaged) = archived.unwrap_or_default();
+            let (archived, damaged_in_archive) = archived.unwrap_or_default();
             rows.extend(archived);
-            is_damaged |= is_archive_damaged;
+            damaged.extend(damaged_in_archive);
             rows.sort_by_key(|(key, _)| *key);
             rows.dedup_by_key(|(key, _)| *key);
             if selection == Selection::Newest {
@@ -137,7 +169,15 @@ impl SampleReader<'_> {
             bytes <= MAX_TEXT_BYTES
         });
         let rows = rows.into_iter().map(|((at, _), value)| (at, value)).collect();
-        Ok(Page { rows, is_oversized: bytes > MAX_TEXT_BYTES, is_damaged, history_unavailable })
+        Ok(Page { rows, is_oversized: bytes > MAX_TEXT_BYTES, damaged, history_unavailable })
+    }
+
+    /// Returns the starts of a module's discarded blocks.
+    async fn discarded(&self, module: &Module) -> Result<BTreeSet<i64>, StoreError> {
+        if module.is_text() {
+            return Ok(BTreeSet::new());
+        }
+        Ok(self.losses(&[module.id]).await?.remove(&module.id).unwrap_or_default())
     }
 
     /// Returns up to `max_rows` samples in `[from, to)`, newest first.
@@ -159,15 +199,27 @@ impl SampleReader<'_> {
         (from, to): (i64, i64),
         max_rows: u32,
     ) -> Result<Samples, StoreError> {
-        let page = self.page(module, Selection::Newest, (from, to), max_rows.min(MAX_SAMPLES)).await?;
+        let max_rows = max_rows.min(MAX_SAMPLES);
+        let page = self.page(module, Selection::Newest, (from, to), max_rows).await?;
         if page.is_oversized {
             let (fit, mib) = (page.rows.len(), MAX_TEXT_BYTES >> 20);
             return Err(StoreError::invalid(format!(
                 "these text samples exceed {mib} MiB; request at most {fit} values"
             )));
         }
-        let Page { rows, is_damaged, history_unavailable, .. } = page;
-        Ok(Samples { rows, history_unavailable, is_damaged, ..Samples::default() })
+        let (Page { rows, damaged, history_unavailable, .. }, discarded) =
+            (page, self.discarded(module).await?);
+        let (start, carried_at) = match rows.last().filter(|_| rows.len() >= max_rows as usize) {
+            Some((oldest, _)) => (*oldest, Some(*oldest)),
+            None if in_effect(&discarded, None, &(from..from)).is_empty() => (from, None),
+            // A block that began before the range may have had samples in it.
+            None => {
+                let before = self.page(module, Selection::Newest, (i64::MIN, from), 1).await?;
+                (from, before.rows.first().map(|row| row.0))
+            }
+        };
+        let samples = Samples { rows, history_unavailable, ..Samples::default() };
+        Ok(samples.with_losses([&damaged, &discarded], carried_at, start..to))
     }
 
     /// Returns up to `max_rows` samples in `[from, to)`, plus the last one before the range and the first one
@@ -189,14 +241,18 @@ impl SampleReader<'_> {
             before.history_unavailable = archived_value_may_last(module, boundary.archived_before, from);
         }
         let mut after = self.page(module, Selection::Oldest, (to, i64::MAX), 1).await?;
-        Ok(Samples {
+        let end = within.rows.last().filter(|_| truncated).map_or(to, |last| last.0);
+        let (damaged, discarded) = (&before.damaged | &within.damaged, self.discarded(module).await?);
+        let samples = Samples {
             history_unavailable: [&before, &within, &after].iter().any(|page| page.history_unavailable),
             before: before.rows.pop(),
             rows: within.rows,
             after: after.rows.pop(),
             truncated,
-            is_damaged: false,
-        })
+            ..Samples::default()
+        };
+        let carried_at = samples.before.as_ref().map(|row| row.0);
+        Ok(samples.with_losses([&damaged, &discarded], carried_at, from..end))
     }
 
     /// Returns the graph of a text module, and whether its end is missing because there are too many samples.

@@ -39,7 +39,12 @@ pub struct Scanned<S> {
     pub truncated: bool,
     /// Whether samples are missing because their block is damaged.
     pub is_damaged: bool,
+    /// Whether samples are missing because their damaged block was discarded.
+    pub is_discarded: bool,
 }
+
+/// Each module's last sample before a range; `None` = its block is damaged.
+pub(crate) type Carried = BTreeMap<ModuleId, Option<Sample>>;
 
 /// The error for a truncated scan whose caller has no use for a partial result.
 pub(crate) fn scan_timeout() -> StoreError {
@@ -51,7 +56,7 @@ struct Target<S> {
     module: ModuleId,
     /// The position in the caller's list.
     position: usize,
-    sink: S,
+    sink: WithLosses<S>,
     weight: u64,
     is_complete: bool,
     is_damaged: bool,
@@ -178,22 +183,33 @@ fn distinct(ids: impl Iterator<Item = ModuleId>) -> Vec<ModuleId> {
 }
 
 impl SampleReader<'_> {
-    /// Passes each module's samples in `range` to its sink, and returns the sinks in the same order.
+    /// Passes each module's samples in `range` to its sink, and returns the sinks in the same order. They begin with the
+    /// samples in `carried`. A damaged or discarded block interrupts the value, also if it precedes the range.
     pub(crate) async fn scan<S: SampleSink + Send + 'static>(
         &self,
         sinks: Vec<(ModuleId, S)>,
+        carried: &Carried,
         range: Range<i64>,
         limits: ScanLimits,
     ) -> PartialResult<Vec<Scanned<S>>> {
+        let ids = distinct(sinks.iter().map(|sink| sink.0));
+        let (losses, no_losses) = (self.losses(&ids).await?, BTreeSet::new());
         let mut targets = Vec::with_capacity(sinks.len());
         for (position, (module, sink)) in sinks.into_iter().enumerate() {
+            let carried_at = carried.get(&module).copied().flatten().map(|sample| sample.at);
+            let mut sink =
+                WithLosses::new(sink, losses.get(&module).unwrap_or(&no_losses), carried_at, &range);
+            let is_damaged = carried.get(&module) == Some(&None);
+            if is_damaged {
+                sink.interrupt(range.start);
+            }
             targets.push(Target {
                 module,
                 position,
                 sink,
                 weight: 0,
                 is_complete: range.is_empty(),
-                is_damaged: false,
+                is_damaged,
             });
         }
         // Modules with adjacent IDs are stored together.
@@ -221,52 +237,26 @@ impl SampleReader<'_> {
             }
         }
         targets.sort_by_key(|target| target.position);
-        let scanned = targets.into_iter().map(|target| Scanned {
-            sink: target.sink,
-            truncated: !target.is_complete,
-            is_damaged: target.is_damaged,
+        let scanned = targets.into_iter().map(|target| {
+            let (sink, is_discarded) = target.sink.finish();
+            Scanned { sink, truncated: !target.is_complete, is_damaged: target.is_damaged, is_discarded }
         });
         Ok((scanned.collect(), source.history_unavailable))
     }
 
-    /// Like [`scan`](Self::scan), but also interrupts the values where damaged blocks have been discarded. `carried` has
-    /// the samples before `range` with which the sinks begin.
-    pub(crate) async fn scan_with_losses<S: SampleSink + Send + 'static>(
-        &self,
-        sinks: Vec<(ModuleId, S)>,
-        carried: &BTreeMap<ModuleId, Sample>,
-        range: Range<i64>,
-        limits: ScanLimits,
-    ) -> PartialResult<Vec<Scanned<S>>> {
-        let ids = distinct(sinks.iter().map(|sink| sink.0));
-        let losses = self.losses(&ids).await?;
-        let mut wrapped = Vec::with_capacity(sinks.len());
-        for (id, sink) in sinks {
-            let times = Vec::from_iter(losses.get(&id).into_iter().flatten().copied());
-            wrapped
-                .push((id, WithLosses::new(sink, &times, carried.get(&id).map(|sample| sample.at), &range)));
-        }
-        let (scanned, history_unavailable) = self.scan(wrapped, range, limits).await?;
-        let scanned = scanned.into_iter().map(|Scanned { sink, truncated, is_damaged }| Scanned {
-            sink: sink.finish(),
-            truncated,
-            is_damaged,
-        });
-        Ok((scanned.collect(), history_unavailable))
-    }
-
+    /// Returns the starts of the modules' discarded blocks.
     #[boxed]
-    async fn losses(&self, modules: &[ModuleId]) -> Result<lost_samples::Losses, StoreError> {
+    pub(super) async fn losses(&self, modules: &[ModuleId]) -> Result<lost_samples::Losses, StoreError> {
         read!(self.0, "reading lost samples", |c| Ok(lost_samples::load(c, modules).await?))
     }
 
-    /// Returns each module's last sample in `range` that is in the main database; `None` if its block is damaged.
+    /// Returns each module's last sample in `range` that is in the main database.
     #[boxed]
     pub(crate) async fn last_unarchived(
         &self,
         modules: &[ModuleId],
         range: Range<i64>,
-    ) -> Result<BTreeMap<ModuleId, Option<Sample>>, StoreError> {
+    ) -> Result<Carried, StoreError> {
         let (ids, mut found) = (distinct(modules.iter().copied()), BTreeMap::new());
         for batch in ids.chunks(MAX_MODULES) {
             let last =
@@ -284,19 +274,19 @@ impl SampleReader<'_> {
         &self,
         modules: &[&Module],
         range: Range<i64>,
-    ) -> PartialResult<BTreeMap<ModuleId, Sample>> {
+    ) -> PartialResult<Carried> {
         let mut ids = distinct(modules.iter().map(|module| module.id));
-        let newest = self.last_unarchived(&ids, range.clone()).await?;
-        ids.retain(|id| newest.get(id) != Some(&None));
-        let mut found =
-            BTreeMap::from_iter(newest.into_iter().filter_map(|(id, sample)| Some((id, sample?))));
+        let mut found = self.last_unarchived(&ids, range.clone()).await?;
         let boundary = self.0.sample_boundary(false).await?;
         ids.retain(|id| {
-            found.get(id).map_or(range.start, |sample| sample.at).max(0) < boundary.archived_before
+            let since = found.get(id).map_or(Some(range.start), |sample| sample.map(|sample| sample.at));
+            since.is_some_and(|at| at.max(0) < boundary.archived_before)
         });
         for batch in ids.chunks(MAX_MODULES) {
             let Some(archived) =
-                query_history!(self.0, &boundary, |c| Ok(samples::last_each(c, batch, range.clone()).await?))
+                query_history!(self.0, &boundary, |c| Ok(
+                    samples::newest_each(c, batch, range.clone()).await?
+                ))
             else {
                 let is_missing = modules.iter().any(|module| {
                     ids.binary_search(&module.id).is_ok()
@@ -305,7 +295,9 @@ impl SampleReader<'_> {
                 return Ok((found, is_missing));
             };
             for (id, sample) in archived {
-                if found.get(&id).is_none_or(|main| main.key() < sample.key()) {
+                // The main database may still have the samples of a damaged block in the archive.
+                let key = |sample: &Option<Sample>| sample.as_ref().map(Sample::key);
+                if found.get(&id).is_none_or(|main| key(main) < key(&sample)) {
                     found.insert(id, sample);
                 }
             }
@@ -326,13 +318,13 @@ impl SampleReader<'_> {
         let (carried, carried_unavailable) = self.carried_samples(modules, i64::MIN..period.start).await?;
         let mut sinks: Vec<_> = modules.iter().map(|module| module.id).zip(sinks).collect();
         for (id, sink) in &mut sinks {
-            if let Some(sample) = carried.get(id) {
+            if let Some(Some(sample)) = carried.get(id) {
                 sink.push(sample.at, sample.value);
             }
         }
         // Reports have their own time limits.
         let limits = ScanLimits { total: Duration::MAX, history: Some(TOTAL_TIMEOUT * sinks.len() as u32) };
-        let (scanned, history_unavailable) = self.scan_with_losses(sinks, &carried, period, limits).await?;
+        let (scanned, history_unavailable) = self.scan(sinks, &carried, period, limits).await?;
         Ok((scanned, history_unavailable || carried_unavailable))
     }
 }

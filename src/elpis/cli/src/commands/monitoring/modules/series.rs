@@ -56,9 +56,7 @@ async fn use_round_intervals(cluster: &ClusterClient, call: &Call, response: &mu
 
 async fn warn_if_incomplete(_: &ClusterClient, _: &Call, response: &mut Value) -> Result<()> {
     let series: Series = parse(response)?;
-    if series.damaged {
-        super::warn_damaged();
-    }
+    super::warn_if_lost(series.damaged, series.discarded);
     if series.history_unreachable {
         history::warn_unreachable("values");
     }
