@@ -3,11 +3,15 @@
 
 use crate::nodes;
 use elpis_cluster::identity::{Enrollment, Identity, Peer};
+use elpis_cluster::log_store::LogStore;
 use elpis_cluster::raft_node::{Config, MemberChange, RaftNode};
 use elpis_cluster::state::{ApplyOutcome, Command};
+use elpis_cluster::types::TypeConfig;
 use elpis_test_devices::wait_within;
 use nodes::config;
-use std::collections::BTreeMap;
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::{BasicNode, Entry, EntryPayload, LogId, Membership};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -109,6 +113,62 @@ async fn commit_survives_leader_loss_and_restart() {
     let proposal = restarted.propose(Command::Assign { shards: vec![(9, second.id())] });
     assert!(tokio::time::timeout(TIMEOUT, proposal).await.unwrap().is_err());
     restarted.shutdown().await;
+}
+
+/// The master waits for 30 s before it completes the change.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_change_of_voters_is_completed() {
+    let folder = tempfile::tempdir().unwrap();
+    let first_config = config(folder.path(), "n1");
+    let mut identity = Identity::open(&first_config.data_dir).unwrap();
+    let first = RaftNode::init_cluster(first_config.clone(), &mut identity, "test").await.unwrap();
+    let second = add_learner(&first, folder.path(), "n2").await;
+    let third = add_learner(&first, folder.path(), "n3").await;
+    first.change_members(MemberChange::Balance).await.unwrap();
+    let (first_id, old) = (first.id(), [(first, first_config), second, third]);
+    wait_within(TIMEOUT, "all nodes have the same log", async || {
+        let views = old.each_ref().map(|(node, _)| node.raft_view());
+        views.iter().all(|view| view.voters.len() == 3 && view.applied_index == views[0].applied_index)
+    })
+    .await;
+
+    // Leave the logs as the first step from one voter to three does.
+    let members = BTreeMap::from_iter(
+        old.iter().map(|(node, config)| (node.id(), BasicNode::new(config.advertise.clone()))),
+    );
+    let voters = vec![BTreeSet::from([first_id]), members.keys().copied().collect()];
+    let joint = Membership::new(voters, members).unwrap();
+    futures_util::future::join_all(old.iter().map(|(node, _)| node.shutdown())).await;
+    let mut nodes = Vec::new();
+    for config in old.map(|(_, config)| config) {
+        let mut log = LogStore::<TypeConfig>::open(&config.data_dir.join("raft.redb")).await.unwrap();
+        let last = log.get_log_state().await.unwrap().last_log_id.unwrap();
+        let log_id = LogId::new(last.leader_id, last.index + 1);
+        log.blocking_append([Entry { log_id, payload: EntryPayload::Membership(joint.clone()) }])
+            .await
+            .unwrap();
+        drop(log);
+        let identity = Identity::open(&config.data_dir).unwrap();
+        nodes.push(RaftNode::start(config, identity).await.unwrap());
+    }
+
+    // Nothing else adds an entry after the first of a term.
+    let mut first_entries = BTreeMap::new();
+    wait_within(Duration::from_secs(90), "the master leaves the joint configuration", async || {
+        let mut views = nodes.iter().map(RaftNode::raft_view).filter(|view| view.first_entry_applied);
+        views.any(|view| {
+            *first_entries.entry((view.term, view.leader)).or_insert(view.applied_index) < view.applied_index
+        })
+    })
+    .await;
+    nodes.remove(0).shutdown().await;
+    wait_within(TIMEOUT, "the others work without the first node", async || {
+        nodes[0].propose(Command::NodeUp { node: nodes[0].id(), session: 1 }).await.is_ok()
+    })
+    .await;
+    for node in nodes {
+        node.shutdown().await;
+    }
 }
 
 /// Starts a proxy in front of a node that delays the first response of each connection, like a machine that
