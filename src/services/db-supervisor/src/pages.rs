@@ -3,7 +3,7 @@
 
 mod zeroed;
 
-pub(crate) use zeroed::{Suspects, find_zeroed};
+pub(crate) use zeroed::{Suspects, describe_first, find_zeroed};
 
 use crate::Error;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -20,6 +20,7 @@ const PAGES_PER_READ: u64 = 256;
 /// Where the first page has the number of pages: `FSP_SIZE`.
 const SIZE_OFFSET: usize = 46;
 const SYSTEM_TABLESPACE: &str = "ibdata1";
+const UNDO_PREFIX: &str = "undo0";
 /// The pages of the system tablespace that hold copies of others.
 const DOUBLEWRITE_PAGES: std::ops::Range<u64> = 64..192;
 /// A page that the server is writing can be read half old and half new, so a bad one is read again.
@@ -27,7 +28,8 @@ const REREADS: u32 = 5;
 const REREAD_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns a description of the first damaged page in a data directory. `bytes_per_s` limits the rate. The pages
-/// that are in use but have only zeros are added to `suspects`, for [`find_zeroed`].
+/// that are in use but empty are added to `suspects`. If the server is running, only [`find_zeroed`] can tell whether they
+/// are damaged.
 pub(crate) async fn find_damage(
     data: &Path,
     bytes_per_s: u64,
@@ -71,7 +73,7 @@ fn tablespaces(directory: &Path) -> io::Result<Vec<PathBuf>> {
         if entry.file_type()?.is_dir() {
             files.extend(tablespaces(&entry.path())?);
         } else if name == SYSTEM_TABLESPACE
-            || name.starts_with("undo0")
+            || name.starts_with(UNDO_PREFIX)
             || (name.ends_with(".ibd") && !name.starts_with("#sql"))
         {
             files.push(entry.path());
@@ -96,12 +98,14 @@ fn read_pages(path: &Path, first: u64) -> io::Result<Pages> {
             return Ok(Pages::Damaged(number));
         }
     }
+    let mut empty = zeroed::empty_in_use(&file, is_system, first, &bytes)?;
     if first == 0 && is_truncated(&file)? {
-        return Ok(Pages::Truncated);
+        // The server shrinks an undo tablespace before it writes the new header.
+        if path.extension().is_some() || is_system {
+            return Ok(Pages::Truncated);
+        }
+        empty.push(zeroed::MISSING_END);
     }
-    // The system and undo tablespaces reserve pages that they never write.
-    let is_table = path.extension().is_some_and(|extension| extension == "ibd");
-    let empty = if is_table { zeroed::empty_in_use(&file, first, &bytes)? } else { Vec::new() };
     Ok(Pages::Intact(bytes.len(), empty))
 }
 
@@ -181,6 +185,16 @@ mod tests {
         fs::write(&path, emptied).unwrap();
         assert_eq!(find_damage(&data, u64::MAX, &mut suspects).await.unwrap(), None);
         assert_eq!(suspects, Suspects::from([("mysql/innodb_index_stats.ibd".to_owned(), vec![3])]));
+
+        // Of the system tablespace, only the doublewrite buffer's pages may be empty.
+        let system = fs::read(data.join(SYSTEM_TABLESPACE)).unwrap();
+        for number in [0, 2, 5, 8, 46] {
+            let (mut emptied, mut suspects) = (system.clone(), Suspects::new());
+            emptied[number * PAGE_BYTES..][..PAGE_BYTES].fill(0);
+            fs::write(data.join(SYSTEM_TABLESPACE), emptied).unwrap();
+            assert_eq!(find_damage(&data, u64::MAX, &mut suspects).await.unwrap(), None);
+            assert_eq!(describe_first(&suspects), Some(format!("page {number} of ibdata1 is corrupt")));
+        }
 
         let (mut changed, mut misplaced) = (intact.clone(), intact.clone());
         changed[3 * PAGE_BYTES + 9_000] ^= 1;

@@ -313,7 +313,10 @@ async fn fetch_once(folder: &DatabaseDir, primary: NodeId) -> Result<String, Err
         .arg(format!("--target-dir={}", new.display()))
         .args(run_as_root_args());
     run_to_completion("mariadb-backup --prepare", &mut prepare).await?;
-    if let Some(damage) = pages::find_damage(&new, u64::MAX, &mut pages::Suspects::new()).await? {
+    // A prepared copy has no unwritten pages, so every suspect is damaged.
+    let mut empty = pages::Suspects::new();
+    let damage = pages::find_damage(&new, u64::MAX, &mut empty).await?;
+    if let Some(damage) = damage.or_else(|| pages::describe_first(&empty)) {
         return Err(Error::Other(format!("the new copy is damaged ({damage}); check this node's disk")));
     }
     let position = gtid_position(&new)?;
