@@ -102,8 +102,9 @@ async fn scrape_once(job: &ProbeJob<'_>) -> Result<ProbeValue, Error> {
     let (result, catalog) =
         evaluated.map_err(|error| Error::local(format!("cannot evaluate the response: {error}")))??;
     let (status, note) = describe_scrape(&result);
-    let Scrape { series, counters, extent, .. } = result;
+    let Scrape { mut series, unmet, counters, extent, .. } = result;
     if let Some((id, interval_s)) = run {
+        series.extend(unmet);
         let expires = now + (Duration::from_secs(interval_s.into()) * MAX_AGE_INTERVALS).max(MIN_MAX_AGE);
         scrapes.previous.lock().0.insert(id, Arc::new(Previous { counters, source, at: now, expires }));
     }

@@ -13,19 +13,24 @@ const SIMILAR_FACTOR: f64 = 2.0;
 const JUMP_FACTOR: f64 = 10.0;
 /// Even an idle counter may count this far in one interval.
 const SMALL_INCREASE: f64 = 1_000.0;
-/// For how many scrapes a counted group is remembered after its last match, and how many are at most.
+/// For how many scrapes a series of a condition is remembered after its last match, and how many are at most.
 const MATCH_SCRAPES: u8 = 30;
-const MAX_MATCHED_GROUPS: usize = 10_000;
+const MAX_MATCHED: usize = 10_000;
+/// How many of the series without a recent match a scrape reports as unmet.
+const UNMET_PER_TURN: usize = 100;
 
 /// What a scrape passes on to the next one, by a hash of names and labels.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     readings: HashMap<u64, Reading>,
-    /// The groups in which a count has had a match, with the number of scrapes for which they remain.
+    /// The series that have met a condition, with the number of scrapes for which they remain.
     matched: HashMap<u64, u8>,
+    /// The number of unmet series without a recent match, and the first of them whose turn it is.
+    unmet: usize,
+    first_in_turn: usize,
 }
 
-fn key_of(name: &str, labels: &Labels<'_>) -> u64 {
+fn key_of(name: impl Hash, labels: &Labels<'_>) -> u64 {
     let mut hasher = DefaultHasher::new();
     (name, labels).hash(&mut hasher);
     hasher.finish()
@@ -35,17 +40,26 @@ impl Counters {
     /// Returns the state with which the next scrape starts.
     pub(crate) fn successor(&self) -> Counters {
         let matched = self.matched.iter().filter_map(|(key, left)| Some((*key, left.checked_sub(1)?)));
-        Counters { readings: HashMap::new(), matched: matched.collect() }
+        let next = self.first_in_turn + UNMET_PER_TURN;
+        let first_in_turn = if next < self.unmet { next } else { 0 };
+        Counters { matched: matched.collect(), first_in_turn, ..Counters::default() }
     }
 
-    /// Records whether a group of a rule's count has a match. Returns whether it has one, or has had one recently.
-    pub(crate) fn record_group(&mut self, rule: &str, labels: &Labels<'_>, has_match: bool) -> bool {
+    /// Records whether a series of the rule at this position meets its condition. Returns whether it does, or recently did.
+    pub(crate) fn record_match(&mut self, rule: usize, labels: &Labels<'_>, has_match: bool) -> bool {
         let key = key_of(rule, labels);
         let is_known = self.matched.contains_key(&key);
-        if has_match && (is_known || self.matched.len() < MAX_MATCHED_GROUPS) {
+        if has_match && (is_known || self.matched.len() < MAX_MATCHED) {
             self.matched.insert(key, MATCH_SCRAPES);
         }
         has_match || is_known
+    }
+
+    /// Counts an unmet series without a recent match, and returns whether to report it. All get a turn, because a match is
+    /// forgotten when the check moves to another node or its exporter is down for long.
+    pub(crate) fn take_turn(&mut self) -> bool {
+        self.unmet += 1;
+        (self.first_in_turn..self.first_in_turn + UNMET_PER_TURN).contains(&(self.unmet - 1))
     }
 
     /// Records a sample, and returns its rate if that is known. `previous` has the last scrape's counters and their age.

@@ -1,12 +1,15 @@
 //! Evaluates an expression on one response, with the counters of the previous one.
+//!
+//! Unlike in PromQL, a comparison does not drop a series, but marks it as [`State::Unmet`]. Every operator passes such
+//! series on without using their values, so that any result tells a recovery from a loss of series.
 
 use crate::counters::Counters;
 use crate::exposition::{Labels, Sample};
 use crate::query::{
-    Aggregation, CountedComparison, Expr, Grouping, Matcher, Operator, Pairing, Relabeling, Selector, Test,
-    label,
+    Aggregation, Expr, Grouping, Matcher, Operator, Pairing, Relabeling, Selector, Test, label,
 };
 use crate::work::{Failure, Work};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The work of finding a label of a series, and of moving each of the others to insert one.
@@ -15,6 +18,17 @@ const MOVE_UNITS: usize = 2;
 /// Maximum size of the labels that a scrape copies from one label or series to another.
 const MAX_COPIED_BYTES: usize = 8 << 20;
 const AMBIGUOUS: &str = "on() or ignoring() matches several series of one operand; aggregate them first";
+const SAME_LABELS: &str = "several series get the same labels; aggregate them first";
+
+/// Whether a series is part of a result. PromQL has only those that are `Met`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    /// A comparison or `unless` has excluded it. Its value only says whether what was compared is defined.
+    Unmet,
+    /// It stems from a counted group without a match, which is 0.
+    Empty,
+    Met,
+}
 
 /// The value of one series.
 #[derive(Clone, Copy)]
@@ -23,18 +37,34 @@ pub(crate) struct Point {
     pub(crate) value: Option<f64>,
     /// See [`crate::SeriesTraits::members`].
     pub(crate) members: u32,
+    pub(crate) state: State,
 }
 
 impl Point {
     fn single(value: Option<f64>) -> Point {
-        Point { value, members: 0 }
+        Point { value, members: 0, state: State::Met }
+    }
+
+    /// Returns whether it says anything about its source. An idle ratio does, but a gauge that is NaN has failed.
+    pub(crate) fn is_measured(self, has_rate: bool) -> bool {
+        self.value.is_some_and(|value| has_rate || !value.is_nan())
+    }
+
+    /// Joins two series that get the same labels, as those of `state == 1` may. Returns whether `other` prevails.
+    fn absorb(&mut self, other: Point, conflict: &str) -> Result<bool, Failure> {
+        if self.state.min(other.state) == State::Met {
+            return Err(conflict.into());
+        }
+        let (prevails, members) =
+            (other.state > self.state, self.members.max(1).saturating_add(other.members.max(1)));
+        *self = Point { members, ..if prevails { other } else { *self } };
+        Ok(prevails)
     }
 }
 
 /// Series by their labels.
 pub(crate) type Vector<'a> = BTreeMap<Labels<'a>, Point>;
 
-#[derive(Clone)]
 pub(crate) enum Value<'a> {
     Scalar(f64),
     Vector(Vector<'a>),
@@ -115,10 +145,6 @@ impl<'a> Evaluator<'a> {
     }
 
     pub(crate) fn evaluate(&mut self, expression: &'a Expr) -> Result<Value<'a>, Failure> {
-        // An outer expression may depend on which groups exist, as in a count of counts, so it gets no empty ones.
-        if let Some(count) = expression.counted_comparison().filter(|count| count.is_total()) {
-            return self.count_matches(count).map(Value::Vector);
-        }
         let vector: Vector<'a> = match expression {
             Expr::Number(number) => return Ok(Value::Scalar(*number)),
             Expr::Time => return Ok(Value::Scalar(self.unix_time)),
@@ -132,10 +158,12 @@ impl<'a> Evaluator<'a> {
                 let has_rate = self.trace.has_rate;
                 self.trace.has_rate |= had_rate;
                 self.trace.has_rate_sum |= has_rate && *aggregation == Aggregation::Sum;
-                groups
-                    .into_iter()
-                    .map(|(labels, points)| (labels, aggregate(*aggregation, &points, has_rate)))
-                    .collect()
+                let counts_matches = *aggregation == Aggregation::Count && inner.is_condition();
+                let reduce = |points: &[Point]| match counts_matches {
+                    true => count_matches(points, grouping, has_rate),
+                    false => aggregate(*aggregation, points, has_rate),
+                };
+                groups.into_iter().map(|(labels, points)| (labels, reduce(&points))).collect()
             }
             Expr::Quantile(quantile, inner) => {
                 let mut histograms = BTreeMap::<_, Vec<_>>::new();
@@ -157,9 +185,21 @@ impl<'a> Evaluator<'a> {
                     .collect()
             }
             Expr::Binary(operator, pairing, operands) => {
-                let (left, right) = (self.evaluate(&operands[0])?, self.evaluate(&operands[1])?);
+                let (left, mut right) = (self.evaluate(&operands[0])?, self.evaluate(&operands[1])?);
+                // If a comparison only guards a calculation, what it excludes is not measured, so it has not recovered.
+                let is_calculation = !expression.is_condition();
+                if is_calculation && let Value::Vector(guard) = &mut right {
+                    guard.retain(|_, point| point.state != State::Unmet);
+                }
                 match self.combine(*operator, pairing, left, right)? {
-                    Value::Vector(vector) => vector,
+                    Value::Vector(mut vector) => {
+                        if is_calculation {
+                            vector.retain(|_, point| {
+                                std::mem::replace(&mut point.state, State::Met) != State::Unmet
+                            });
+                        }
+                        vector
+                    }
                     scalar @ Value::Scalar(_) => return Ok(scalar),
                 }
             }
@@ -168,10 +208,14 @@ impl<'a> Evaluator<'a> {
                 // It is no fault if there is nothing to exclude.
                 let trace = std::mem::take(&mut self.trace);
                 let excluded = self.evaluate(&operands[1])?.into_vector();
-                let excluded: BTreeSet<_> = excluded.into_keys().map(|labels| grouping.key(labels)).collect();
-                let count = vector.len();
-                vector.retain(|labels, _| !excluded.contains(&grouping.key(labels.clone())));
-                let has_dropped = trace.has_dropped || vector.len() < count;
+                let excluded = excluded.into_iter().filter(|(_, point)| point.state == State::Met);
+                let excluded: BTreeSet<_> = excluded.map(|(labels, _)| grouping.key(labels)).collect();
+                let mut has_dropped = trace.has_dropped;
+                for (labels, point) in &mut vector {
+                    if excluded.contains(&grouping.key(labels.clone())) {
+                        (point.state, has_dropped) = (State::Unmet, true);
+                    }
+                }
                 self.trace =
                     Trace { has_dropped, duplicate: trace.duplicate.or(self.trace.duplicate), ..trace };
                 vector
@@ -183,56 +227,13 @@ impl<'a> Evaluator<'a> {
                     if let Some(value) = found.map(str::to_owned) {
                         self.set_label(&mut labels, target, value)?;
                     }
-                    insert_distinct(&mut vector, labels, point)?;
+                    insert_distinct(&mut vector, labels, point, SAME_LABELS)?;
                 }
                 vector
             }
         };
         vector.keys().try_for_each(|labels| self.work.charge_series(labels, vector.len()))?;
         Ok(Value::Vector(vector))
-    }
-
-    /// Counts the series that meet a comparison. All compared series of a group are its members, so that the count does not
-    /// recover because a matching one vanishes. That requires a result while none matches, which PromQL would not have.
-    pub(crate) fn count_matches(
-        &mut self,
-        CountedComparison { grouping, operator, pairing, operands }: CountedComparison<'a>,
-    ) -> Result<Vector<'a>, Failure> {
-        let had_rate = std::mem::take(&mut self.trace.has_rate);
-        let (left, right) = (self.evaluate(&operands[0])?, self.evaluate(&operands[1])?);
-        let mut groups = BTreeMap::<Labels<'a>, (Vec<Point>, f64)>::new();
-        // Of two vectors, only the pairs are compared. A pair is undefined if either side is.
-        let mut pairs = None;
-        if let (Value::Vector(one), Value::Vector(other)) = (&left, &right) {
-            for labels in one.keys().chain(other.keys()) {
-                self.work.charge_series(labels, one.len())?;
-            }
-            let either = Operator::Arithmetic(|a, b| if b.is_nan() { b } else { a });
-            pairs = Some(self.combine(either, pairing, left.clone(), right.clone())?);
-        }
-        if let (Value::Vector(compared), _) | (_, Value::Vector(compared)) =
-            (pairs.as_ref().unwrap_or(&left), &right)
-        {
-            for (labels, point) in compared {
-                groups.entry(grouping.key(labels.clone())).or_default().0.push(*point);
-            }
-        }
-        let has_rate = self.trace.has_rate;
-        self.trace.has_rate |= had_rate;
-        for (labels, point) in self.combine(operator, pairing, left, right)?.into_vector() {
-            if point.value.is_some() {
-                groups.entry(grouping.key(labels)).or_default().1 += 1.0;
-            }
-        }
-        let (total, mut vector) = (groups.len(), Vector::new());
-        for (labels, (compared, count)) in groups {
-            self.work.charge_series(&labels, total)?;
-            let all = aggregate(Aggregation::Max, &compared, has_rate);
-            // Without any defined value to compare, the count is as undefined.
-            let value = all.value.map(|max| if max.is_nan() { max } else { count });
-            vector.insert(labels, Point { value, ..all });
-        }
-        Ok(vector)
     }
 
     fn set_label(&mut self, labels: &mut Labels<'a>, name: &'a str, value: String) -> Result<(), Failure> {
@@ -259,47 +260,58 @@ impl<'a> Evaluator<'a> {
         right: Value<'a>,
     ) -> Result<Value<'a>, Failure> {
         let mut has_dropped = false;
-        // `kept` is the operand that a comparison passes on. The outer `None` drops the series.
+        // `kept` is the operand that a comparison passes on.
         let mut apply = |a: Point, b: Point, kept: Point| {
-            let value = match (operator, a.value.zip(b.value)) {
-                (_, None) => None,
-                (Operator::Arithmetic(calculate), Some((a, b))) => Some(calculate(a, b)),
-                (Operator::Filter(holds), Some((a, b))) => {
-                    has_dropped |= !holds(a, b);
-                    holds(a, b).then_some(kept.value)?
-                }
+            let (members, state) = (a.members.saturating_add(b.members), a.state.min(b.state));
+            let values = a.value.zip(b.value);
+            let unmet = (values.map(|(a, b)| if b.is_nan() { b } else { a }), State::Unmet);
+            let (value, state) = match (operator, values) {
+                _ if state == State::Unmet => unmet,
+                (_, None) => (None, state),
+                (Operator::Arithmetic(calculate), Some((a, b))) => match calculate(a, b) {
+                    // A group without a match must not make a sum of ratios infinite.
+                    value if state == State::Empty && !value.is_finite() => unmet,
+                    value => (Some(value), state),
+                },
+                (Operator::Filter(holds), Some((a, b))) if holds(a, b) => (kept.value, State::Met),
+                (Operator::Filter(_), Some(_)) => unmet,
             };
-            Some(Point { value, members: a.members.saturating_add(b.members) })
+            has_dropped |= state == State::Unmet;
+            Point { value, members, state }
         };
         let scalar = |number| Point::single(Some(number));
         let vector = match (left, right) {
             (Value::Scalar(a), Value::Scalar(b)) => {
-                let result = apply(scalar(a), scalar(b), scalar(a));
-                return Ok(Value::Scalar(result.and_then(|point| point.value).unwrap_or(f64::NAN)));
+                let Point { value, state, .. } = apply(scalar(a), scalar(b), scalar(a));
+                return Ok(Value::Scalar(value.filter(|_| state == State::Met).unwrap_or(f64::NAN)));
             }
             (Value::Vector(left), Value::Scalar(b)) => {
-                left.into_iter().filter_map(|(labels, a)| Some((labels, apply(a, scalar(b), a)?))).collect()
+                left.into_iter().map(|(labels, a)| (labels, apply(a, scalar(b), a))).collect()
             }
             (Value::Scalar(a), Value::Vector(right)) => {
-                right.into_iter().filter_map(|(labels, b)| Some((labels, apply(scalar(a), b, b)?))).collect()
+                right.into_iter().map(|(labels, b)| (labels, apply(scalar(a), b, b))).collect()
             }
             (Value::Vector(left), Value::Vector(right)) => {
                 let left = if copied.is_some() { left } else { regroup(left, grouping)? };
-                let (count, mut vector) = (right.len(), Vector::new());
-                let right: BTreeMap<_, _> = right
-                    .into_iter()
-                    .map(|(labels, b)| (grouping.key(labels.clone()), (labels, b)))
-                    .collect();
-                if right.len() != count {
-                    return Err(AMBIGUOUS.into());
+                let (mut partners, mut vector) = (BTreeMap::new(), Vector::new());
+                for (labels, b) in right {
+                    match partners.entry(grouping.key(labels.clone())) {
+                        Entry::Vacant(entry) => _ = entry.insert((labels, b)),
+                        Entry::Occupied(entry) => {
+                            let (source, partner): &mut (_, Point) = entry.into_mut();
+                            if partner.absorb(b, AMBIGUOUS)? {
+                                *source = labels;
+                            }
+                        }
+                    }
                 }
                 for (mut labels, a) in left {
-                    let Some((source, b)) = right.get(&grouping.key(labels.clone())) else { continue };
-                    let Some(point) = apply(a, *b, a) else { continue };
+                    let Some((source, b)) = partners.get(&grouping.key(labels.clone())) else { continue };
+                    let point = apply(a, *b, a);
                     for name in copied.iter().flatten() {
                         self.set_label(&mut labels, name, label(source, name).to_owned())?;
                     }
-                    insert_distinct(&mut vector, labels, point)?;
+                    insert_distinct(&mut vector, labels, point, SAME_LABELS)?;
                 }
                 vector
             }
@@ -349,30 +361,41 @@ fn matches_all(matchers: &[Matcher], labels: &Labels<'_>, work: &mut Work<'_>) -
 
 /// Combines the points of a group. A series that has only just appeared must not withhold the result of the others.
 fn aggregate(aggregation: Aggregation, points: &[Point], has_rate: bool) -> Point {
-    let values = || points.iter().filter_map(|point| point.value);
+    let state = points.iter().map(|point| point.state).max().unwrap_or(State::Unmet);
+    let used = || points.iter().filter(|point| point.state != State::Unmet || state == State::Unmet);
+    let values = || used().filter_map(|point| point.value);
     let sum = || values().reduce(|a, b| a + b);
     let value = match aggregation {
-        Aggregation::Count => Some(points.len() as f64),
+        _ if state == State::Unmet => values().reduce(f64::max),
+        // The end of a series is what this measures, so it has no members.
+        Aggregation::Count => return Point::single(Some(points.len() as f64)),
         Aggregation::Sum => sum(),
         Aggregation::Avg => sum().map(|sum| sum / values().count() as f64),
         Aggregation::Min => values().reduce(f64::min),
         Aggregation::Max => values().reduce(f64::max),
     };
-    // For a count, the end of a series is what it measures.
-    let needs_all = aggregation != Aggregation::Count;
-    // An idle ratio is still reported, but a gauge that is NaN has failed.
-    let is_measured =
-        |point: &&Point| needs_all && point.value.is_some_and(|value| has_rate || !value.is_nan());
-    let members = points.iter().filter(is_measured).map(|point| point.members.max(1));
-    Point { value, members: members.fold(0, u32::saturating_add) }
+    let members = points.iter().filter(|point| point.is_measured(has_rate)).map(|point| point.members.max(1));
+    Point { value, members: members.fold(0, u32::saturating_add), state }
+}
+
+/// Counts the points of a group that meet a condition.
+fn count_matches(points: &[Point], grouping: &Grouping, has_rate: bool) -> Point {
+    let count = points.iter().filter(|point| point.state == State::Met && point.value.is_some()).count();
+    // Without any defined value to compare, the count is as undefined.
+    let compared = points.iter().filter_map(|point| point.value).reduce(f64::max);
+    let value = compared.map(|max| if max.is_nan() { max } else { count as f64 });
+    let state = if count > 0 || value.is_none() || grouping.is_total() { State::Met } else { State::Empty };
+    Point { value, state, ..aggregate(Aggregation::Max, points, has_rate) }
 }
 
 /// Returns a quantile of buckets with their upper bounds. Each bucket is a sum of the same histograms.
 fn quantile_of(quantile: f64, buckets: &[(f64, Point)]) -> Point {
-    let counts: Option<Vec<(f64, f64)>> =
-        buckets.iter().map(|(bound, count)| Some((*bound, count.value?))).collect();
     let members = buckets.iter().map(|(_, count)| count.members).max().unwrap_or(0);
-    Point { value: counts.map(|counts| estimate(quantile, counts)), members }
+    let state = buckets.iter().map(|(_, count)| count.state).max().unwrap_or(State::Unmet);
+    let used = buckets.iter().filter(|(_, count)| count.state != State::Unmet);
+    let counts: Option<Vec<(f64, f64)>> = used.map(|(bound, count)| Some((*bound, count.value?))).collect();
+    let value = counts.map(|counts| if state == State::Unmet { 0.0 } else { estimate(quantile, counts) });
+    Point { value, members, state }
 }
 
 /// Estimates a quantile from the upper bounds and cumulative counts of buckets, by linear interpolation within a bucket.
@@ -395,19 +418,23 @@ fn estimate(quantile: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
     f64::NAN
 }
 
-fn insert_distinct<'a>(vector: &mut Vector<'a>, labels: Labels<'a>, point: Point) -> Result<(), Failure> {
-    match vector.insert(labels, point) {
-        None => Ok(()),
-        Some(_) => Err("several series get the same labels; aggregate them first".into()),
+fn insert_distinct<'a>(
+    vector: &mut Vector<'a>,
+    labels: Labels<'a>,
+    point: Point,
+    conflict: &str,
+) -> Result<(), Failure> {
+    match vector.entry(labels) {
+        Entry::Vacant(entry) => _ = entry.insert(point),
+        Entry::Occupied(entry) => _ = entry.into_mut().absorb(point, conflict)?,
     }
+    Ok(())
 }
 
 fn regroup<'a>(vector: Vector<'a>, pairing: &Grouping) -> Result<Vector<'a>, Failure> {
-    let count = vector.len();
-    let regrouped: Vector<'a> =
-        vector.into_iter().map(|(labels, point)| (pairing.key(labels), point)).collect();
-    match regrouped.len() == count {
-        true => Ok(regrouped),
-        false => Err(AMBIGUOUS.into()),
+    let mut regrouped = Vector::new();
+    for (labels, point) in vector {
+        insert_distinct(&mut regrouped, pairing.key(labels), point, AMBIGUOUS)?;
     }
+    Ok(regrouped)
 }

@@ -87,21 +87,10 @@ impl Grouping {
         labels.retain(|(name, _)| self.labels.contains(*name) == self.is_only);
         labels
     }
-}
 
-/// A count such as `count by (job) (up == 0)`.
-#[derive(Clone, Copy)]
-pub(crate) struct CountedComparison<'a> {
-    pub(crate) grouping: &'a Grouping,
-    pub(crate) operator: Operator,
-    pub(crate) pairing: &'a Pairing,
-    pub(crate) operands: &'a [Expr; 2],
-}
-
-impl CountedComparison<'_> {
     /// Returns whether all series form one group.
-    pub(crate) fn is_total(self) -> bool {
-        self.grouping.is_only && self.grouping.labels.is_empty()
+    pub(crate) fn is_total(&self) -> bool {
+        self.is_only && self.labels.is_empty()
     }
 }
 
@@ -120,30 +109,15 @@ impl Expr {
         }
     }
 
-    /// If this counts the series that meet a comparison, returns its parts.
-    pub(crate) fn counted_comparison(&self) -> Option<CountedComparison<'_>> {
-        let Expr::Aggregate(Aggregation::Count, grouping, inner) = self else { return None };
-        let Expr::Binary(operator @ Operator::Filter(_), pairing, operands) = &**inner else { return None };
-        let compares_series = match operands.each_ref().map(|one| one.selectors().is_empty()) {
-            [false, true] => !operands[0].is_condition(),
-            [true, false] => !operands[1].is_condition(),
-            [false, false] => !operands.iter().any(Expr::is_condition),
-            [true, true] => false,
-        };
-        compares_series.then_some(CountedComparison { grouping, operator: *operator, pairing, operands })
-    }
-
-    /// Returns whether the result is that of a comparison, so that a series vanishes when its value changes. A comparison
-    /// that only guards a calculation, as in `a / (b > 0)`, does not count.
+    /// Returns whether the result is that of a comparison or of `unless`, so that it can lack a series that exists. A
+    /// comparison that only guards a calculation, as in `a / (b > 0)`, does not count.
     pub(crate) fn is_condition(&self) -> bool {
         match self {
             Expr::Number(_) | Expr::Time | Expr::Selector(_) => false,
-            _ if self.counted_comparison().is_some_and(CountedComparison::is_total) => false,
             Expr::Aggregate(_, _, inner) | Expr::Quantile(_, inner) | Expr::Relabel(_, inner) => {
                 inner.is_condition()
             }
-            Expr::Binary(Operator::Filter(_), ..) => true,
-            Expr::Unless(_, operands) => operands[0].is_condition(),
+            Expr::Binary(Operator::Filter(_), ..) | Expr::Unless(..) => true,
             Expr::Binary(_, _, operands) => {
                 operands.iter().find(|one| !one.selectors().is_empty()).is_some_and(Expr::is_condition)
             }

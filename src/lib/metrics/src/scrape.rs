@@ -2,7 +2,7 @@
 
 use crate::collectors::{self, Collectors};
 use crate::counters::Counters;
-use crate::evaluate::{Evaluator, Point, Trace, Vector};
+use crate::evaluate::{Evaluator, Point, State, Trace, Vector};
 use crate::exposition::{self, Labels, Parsed, Skipped};
 use crate::filter::Filter;
 use crate::gaps::{self, Absences, Extent, Found, Gap};
@@ -43,6 +43,8 @@ pub struct SeriesTraits {
     pub members: u32,
     /// Whether members may stay away in health, because a restarted application omits the counters that it has not used yet.
     pub has_lazy_members: bool,
+    /// Whether the series has no value only because it does not meet its rule's condition. See [`Scrape::unmet`].
+    pub is_unmet: bool,
 }
 
 /// The value for one module.
@@ -74,6 +76,8 @@ impl Eq for Series {}
 pub struct Scrape {
     /// The values, in the order of the rules.
     pub series: Vec<Series>,
+    /// Up to [`MAX_VALUES`] series that exist, but do not meet their rule's condition. If one has a module, it has recovered.
+    pub unmet: Vec<Series>,
     /// The input for the next scrape's rates.
     pub counters: Counters,
     /// Why values are missing that were asked for, in the order of [`Gap`].
@@ -122,8 +126,8 @@ pub fn scrape(
     // This fails only if the scrape is stopped, which is noticed below.
     let collectors = Collectors::read(&mut evaluator).unwrap_or_default();
     let (mut names, mut duplicates, mut omitted) = (HashSet::new(), HashSet::new(), 0);
-    for (rule, filter) in rules {
-        let (found, named, is_short_lived) = match apply_rule(&mut evaluator, rule, filter) {
+    for (position, (rule, filter)) in rules.into_iter().enumerate() {
+        let (found, named, unmet) = match apply_rule(&mut evaluator, (position, rule), filter) {
             Ok(applied) => applied,
             Err(Failure::Invalid(why)) => {
                 result.gaps.push((Gap::Discarded, format!("{}: {why}", rule.text)));
@@ -159,8 +163,22 @@ pub fn scrape(
             result.hints.extend(names.map(|title| format!("not monitored: {title}, because {hint}")));
             continue;
         }
+        let traits_of = |Point { members, state, .. }| SeriesTraits {
+            is_short_lived: rule.is_short_lived || state == State::Unmet,
+            description: String::new(),
+            members: if rule.is_short_lived || rule.is_changing { 0 } else { members },
+            has_lazy_members,
+            is_unmet: state == State::Unmet,
+        };
+        let room = MAX_VALUES - result.unmet.len();
+        result.unmet.extend(unmet.into_iter().take(room).map(|(name, _, point)| Series {
+            name,
+            value: Some(f64::NAN),
+            defaults: ModuleDefaults::default(),
+            traits: traits_of(point),
+        }));
         let (mut own_names, mut repeated) = (HashSet::new(), None);
-        for (name, labels, Point { value, members }) in named {
+        for (name, labels, point @ Point { value, .. }) in named {
             absences.add_series((rule, filter.is_some()), &name, value);
             // The names of modules ignore case. Of two rules with one name, the later is a fallback.
             let key = name.to_lowercase();
@@ -170,9 +188,7 @@ pub fn scrape(
                 repeated = Some(name);
             } else if names.insert(key) {
                 let value = value.map(|value| if is_exact { value } else { round(value) });
-                let members = if is_short_lived || rule.is_changing { 0 } else { members };
-                let description = rule.description_for(&labels);
-                let traits = SeriesTraits { is_short_lived, description, members, has_lazy_members };
+                let traits = SeriesTraits { description: rule.description_for(&labels), ..traits_of(point) };
                 result.series.push(Series { name, value, defaults: defaults.clone(), traits });
             }
         }
@@ -184,6 +200,8 @@ pub fn scrape(
     if evaluator.work.is_stopped() {
         return Err("the evaluation was stopped".to_owned());
     }
+    // Another series or a later rule may have a value for the module, even one that the limit has omitted.
+    result.unmet.retain(|one| omitted == 0 && names.insert(one.name.to_lowercase()));
     if omitted > 0 {
         let advice =
             if selection.template.is_some() { "set template_filter" } else { "select fewer, or sum them" };
@@ -198,32 +216,42 @@ pub fn scrape(
 /// A series with the name of its module.
 type Named<'a> = (String, Labels<'a>, Point);
 
-/// Returns the series of a rule, and whether they are short-lived.
-fn evaluate_rule<'a>(evaluator: &mut Evaluator<'a>, rule: &'a Rule) -> Result<(Vector<'a>, bool), Failure> {
-    let Some(count) = rule.expression.counted_comparison().filter(|_| !rule.is_short_lived) else {
-        let vector = evaluator.evaluate(&rule.expression)?.into_vector();
-        return Ok((vector, rule.is_short_lived || rule.expression.is_condition()));
-    };
-    let mut groups = evaluator.count_matches(count)?;
-    let has_too_many = groups.len() > MAX_COUNTED_GROUPS;
-    // A group that has recovered must be 0 for a while, to tell it from one that has vanished.
-    groups.retain(|labels, point| {
-        let has_match = point.value.is_some_and(|count| count > 0.0);
-        let is_recent = evaluator.counters.record_group(&rule.text, labels, has_match);
-        is_recent || !has_too_many || point.value.is_none()
+/// Divides the result of a rule into the series with a value and the unmet ones, and omits those that need no report.
+fn divide<'a>(
+    evaluator: &mut Evaluator<'a>,
+    (position, rule): (usize, &Rule),
+    vector: Vector<'a>,
+) -> (Vector<'a>, Vector<'a>) {
+    if !rule.expression.is_condition() {
+        return (vector, Vector::new());
+    }
+    let Evaluator { counters, trace, .. } = evaluator;
+    let has_few = vector.len() <= MAX_COUNTED_GROUPS;
+    let reported = vector.into_iter().filter(|(labels, point)| {
+        let is_met = point.state == State::Met;
+        if rule.is_short_lived || !rule.unmonitored.is_empty() {
+            return is_met;
+        }
+        let is_recent = counters.record_match(position, labels, is_met && point.value.is_some());
+        match point.state {
+            State::Met => true,
+            State::Empty => has_few || is_recent,
+            State::Unmet => point.is_measured(trace.has_rate) && (is_recent || counters.take_turn()),
+        }
     });
-    Ok((groups, false))
+    reported.partition(|(_, point)| point.state != State::Unmet)
 }
 
-/// Evaluates a rule. Returns what the response has for it, the series that the filter and the rule keep, and whether they
-/// are short-lived.
+/// Evaluates the rule at a position. Returns what the response has for it, and the series with a value and the unmet ones
+/// that the filter and the rule keep.
 fn apply_rule<'a>(
     evaluator: &mut Evaluator<'a>,
-    rule: &'a Rule,
+    (position, rule): (usize, &'a Rule),
     filter: Option<&Filter>,
-) -> Result<(Found, Vec<Named<'a>>, bool), Failure> {
+) -> Result<(Found, Vec<Named<'a>>, Vec<Named<'a>>), Failure> {
     evaluator.trace = Trace::default();
-    let (vector, is_short_lived) = evaluate_rule(evaluator, rule)?;
+    let vector = evaluator.evaluate(&rule.expression)?.into_vector();
+    let (vector, unmet) = divide(evaluator, (position, rule), vector);
     let Evaluator { trace, work, .. } = evaluator;
     let is_undefined = |point: &Point| point.value.is_some_and(|value| !value.is_finite());
     let found = match vector.is_empty() {
@@ -232,18 +260,22 @@ fn apply_rule<'a>(
         false if vector.values().all(is_undefined) && !trace.may_be_idle() => Found::Undefined,
         _ => Found::Data,
     };
-    work.charge(vector.len() * filter.map_or(0, Filter::units))?;
-    let mut named = Vec::new();
-    for (labels, point) in vector {
-        let name = rule.name_for(&labels, work)?;
-        if filter.is_none_or(|filter| filter.accepts(&name)) {
-            named.push((name, labels, point));
+    let mut name = |vector: Vector<'a>| -> Result<Vec<Named<'a>>, Failure> {
+        work.charge(vector.len() * filter.map_or(0, Filter::units))?;
+        let mut named = Vec::new();
+        for (labels, point) in vector {
+            let name = rule.name_for(&labels, work)?;
+            if filter.is_none_or(|filter| filter.accepts(&name)) {
+                named.push((name, labels, point));
+            }
         }
-    }
+        Ok(named)
+    };
+    let (mut named, unmet) = (name(vector)?, name(unmet)?);
     if !rule.distinct.is_empty() {
         keep_distinct(&mut named, &rule.distinct);
     }
-    Ok((found, named, is_short_lived))
+    Ok((found, named, unmet))
 }
 
 /// Keeps one series for each name and for each value of the label `key`: the one with the shortest name.

@@ -293,7 +293,8 @@ impl Reading {
     pub(crate) fn for_version(&self, version: u16) -> Reading {
         match self.clone() {
             Reading::DescribedScrape(result, details, series, _) if version < DESCRIBED_SCRAPE_VERSION => {
-                Reading::Scrape(result, details, series.into_iter().map(|(series, _)| series).collect())
+                let values = series.into_iter().filter(|(_, traits)| !traits.is_unmet);
+                Reading::Scrape(result, details, values.map(|(series, _)| series).collect())
             }
             other => other,
         }
@@ -430,15 +431,18 @@ mod tests {
             description: "b".to_owned(),
             members: 2,
             has_lazy_members: true,
+            is_unmet: false,
         };
-        let series = vec![Series { traits: traits.clone(), ..plain.clone() }];
+        let unmet = SeriesTraits { is_unmet: true, ..traits.clone() };
+        let series =
+            [&traits, &unmet].map(|traits| Series { traits: traits.clone(), ..plain.clone() }).to_vec();
         let details = CheckDetails { series, extent: Some(Extent::Down), ..CheckDetails::default() };
         let reading = Reading::of_check(result.clone(), Some(Box::new(details)), None);
         let expected = [
             Reading::DescribedScrape(
                 result.clone(),
                 Box::default(),
-                vec![(plain.clone(), traits)],
+                vec![(plain.clone(), traits), (plain.clone(), unmet)],
                 Extent::Down,
             ),
             Reading::Scrape(result, Box::default(), vec![plain]),

@@ -16,7 +16,9 @@ use crate::{Check, FlipFlop, GroupId, MissingData, Module, ModuleId, ModuleType,
 use elpis_metrics::template::{CHOICES, Template};
 pub use elpis_metrics::{Extent, MAX_VALUES, Series, SeriesTraits};
 use elpis_metrics::{Filter, Gap, ModuleDefaults, Scrape, parse_rules, split_rules};
-pub use series::{Absence, ENDED, Presence, RETIRED_DAYS, record_series, time_out_series};
+pub use series::{
+    Absence, ENDED, Presence, RETIRED_DAYS, record_series, record_unmet_series, time_out_series,
+};
 
 const MAX_REMARK_CHARS: usize = 1_000;
 /// The parameter in which the data server passes a check's ID and interval to its probe.

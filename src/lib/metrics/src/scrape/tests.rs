@@ -102,6 +102,14 @@ fn evaluates_expressions() {
         ("count by (state) (depth > 1) as {state}", "dead = 0.0; ready = 1.0"),
         ("count by (state) (depth > 1) as {state} short-lived", "ready = 1.0"),
         ("count(count by (state) (depth > 1)) as x", "x = 1.0"),
+        ("100 * count by (state) (depth > 1) as {state}", "dead = 0.0; ready = 100.0"),
+        ("count by (state) (depth > 1) < 1 as {state}", "dead = 0.0"),
+        ("min(count by (state) (depth > 1)) as x\navg(depth > 1) as y", "x = 0.0; y = 3.0"),
+        ("sum(depth / count by (state) (depth > 1)) as x", "x = 3.0"),
+        ("depth unless count by (state) (depth > 1) as {state}", "dead = 1.23457e-12"),
+        ("queries * on() (depth > 1) as x\n(depth > 1) * on() queries as y", "x = 51.0; y = 51.0"),
+        ("(queries > 1) * on() group_left(state) (depth > 1) as {state}", "ready = 51.0"),
+        ("label_replace(depth > 1, 'state', '$1', 'state', '.(e).*') as {state}", "e = 3.0"),
         ("last_over_time(requests_total) as {code}{path} distinct code", "200/ = 160.0; 500/ = 30.0"),
         ("depth > 1 as {state} unmonitored 'it is busy'", "not monitored: ready, because it is busy"),
         ("# A comment\nmissing as x\nqueries as x\nfree_bytes{disk='a'} as X", "x = 17.0"),
@@ -225,14 +233,15 @@ fn counts_the_members_whose_loss_could_improve_an_aggregate() {
         ("count(depth > 1)", 2),
         ("count(size_bytes > free_bytes)", 1),
         ("count(depth > on() group_left(disk) free_bytes)", 2),
-        ("count(size_bytes > (free_bytes > 0))", 0),
+        ("count(size_bytes > (free_bytes > 0))", 1),
         ("count by (code) (requests_total > 3)", 2),
         ("100 * count(heat > 9)", 1),
-        ("count(depth > 1 < 5)", 0),
+        ("count(depth > 1 < 5)", 2),
         ("queries", 0),
         ("max(depth) short-lived", 0),
         ("max(depth) changing", 0),
-        ("max(depth > 1)", 0),
+        ("max(depth > 1)", 2),
+        ("max(depth / (depth > 1))", 1),
     ] {
         let rules = parse_rules(rule).unwrap();
         let Scrape { series, .. } = apply(&response, &rules, Some((&first(&rules), 10.0)), 10.0).unwrap();
@@ -243,17 +252,35 @@ fn counts_the_members_whose_loss_could_improve_an_aggregate() {
 }
 
 #[test]
-fn the_series_of_a_comparison_are_short_lived() {
-    for (rule, expected) in [
-        ("queries short-lived", true),
-        ("100 * sum(queries > 1)", true),
-        ("queries / (queries > 0)", false),
-        ("queries optional", false),
-        ("count by (state) (depth > 1)", false),
+fn an_unmet_series_is_reported_unless_its_module_has_another_value() {
+    let response = format!("{AFTER}heat NaN\n");
+    for (rules, expected) in [
+        ("depth > 1 as {state}", &["dead"][..]),
+        ("size_bytes unless free_bytes as {disk}", &["a"]),
+        ("sum(depth > 5) as x", &["x"]),
+        ("sum(depth > 5) as x\nqueries as X", &[]),
+        ("depth > 1 as {state} short-lived", &[]),
+        ("depth / (depth > 1) as {state}", &[]),
+        ("heat > 1", &[]),
     ] {
-        let Scrape { series, .. } = apply(AFTER, &parse_rules(rule).unwrap(), None, 0.0).unwrap();
-        assert_eq!(series[0].traits.is_short_lived, expected, "{rule}");
+        let Scrape { unmet, .. } = apply(&response, &parse_rules(rules).unwrap(), None, 0.0).unwrap();
+        assert_eq!(unmet.iter().map(|one| one.name.as_str()).collect::<Vec<_>>(), expected, "{rules}");
     }
+}
+
+#[test]
+fn many_unmet_series_take_turns_and_those_with_a_recent_match_need_none() {
+    let rules = parse_rules("m == 0 as {a}").unwrap();
+    let response = |failing| {
+        (0..250).fold(String::new(), |text, n| text + &format!("m{{a=\"{n}\"}} {}\n", u8::from(n != failing)))
+    };
+    let (mut last, mut seen) = (apply(&response(7), &rules, None, 0.0).unwrap(), HashSet::new());
+    for _ in 0..3 {
+        last = apply(&response(-1), &rules, Some((&last.counters, 10.0)), 0.0).unwrap();
+        assert!(last.unmet.len() <= 101 && last.unmet.iter().any(|one| one.name == "7"));
+        seen.extend(last.unmet.iter().map(|one| one.name.clone()));
+    }
+    assert_eq!(seen.len(), 250);
 }
 
 #[test]

@@ -13,7 +13,9 @@ use super::limits::{self, modules_allowed};
 use super::poison::check_result_key;
 use crate::agent_cache::CachedAgent;
 use crate::lag::bridge_skipped_runs;
-use elpis_monitor::check::metrics::{MAX_VALUES, Presence, Series, record_series, series_module};
+use elpis_monitor::check::metrics::{
+    MAX_VALUES, Presence, Series, record_series, record_unmet_series, series_module,
+};
 use elpis_monitor::check::push;
 use elpis_monitor::plugin::output::{CheckDetails, MAX_METRICS, Metric, in_module_unit};
 use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
@@ -40,7 +42,8 @@ impl FurtherValue {
     /// Returns the values in a check's result.
     pub(super) fn all(details: CheckDetails) -> Vec<FurtherValue> {
         let metrics = details.metrics.into_iter().take(MAX_METRICS).map(FurtherValue::Plugin);
-        metrics.chain(details.series.into_iter().take(MAX_VALUES).map(FurtherValue::Series)).collect()
+        // As many unmet series may follow those with a value.
+        metrics.chain(details.series.into_iter().take(2 * MAX_VALUES).map(FurtherValue::Series)).collect()
     }
 
     fn label(&self) -> &str {
@@ -223,7 +226,13 @@ impl Evaluation {
                         has_lazy_members: traits.has_lazy_members,
                         has_open_alert,
                     };
-                    (None, record_series(presence, (&agent.agent, &module, &cached.state), slot, &ctx))
+                    let subject = (&agent.agent, &module, &cached.state);
+                    let outcome = match traits.is_unmet {
+                        true => record_unmet_series(presence, subject, &ctx),
+                        false => Some(record_series(presence, subject, slot, &ctx)),
+                    };
+                    let Some(outcome) = outcome else { continue };
+                    (None, outcome)
                 }
                 // A rate needs another scrape. Its series still exists, so it must not time out.
                 FurtherValue::Series(_) => {

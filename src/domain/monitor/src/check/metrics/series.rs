@@ -41,36 +41,27 @@ pub struct Presence {
 /// Applies the value of a series that was scraped for `slot`. An aggregate recovers only with as many members as it has had
 /// during its problem, because the one that is missing may be the cause. Lazy members may never return, so that wait ends.
 pub fn record_series(
-    Presence { value, members, has_lazy_members, has_open_alert }: Presence,
+    presence @ Presence { value, members, .. }: Presence,
     subject @ (agent, module, state): (&Agent, &Module, &ModuleState),
     slot: i64,
     ctx: &Context<'_>,
 ) -> Outcome {
     let mut outcome = apply_value(value, subject, slot, ctx);
-    // A series is no counter, so the stored base is free for this number.
-    let before = state.increment.map_or(0, |(count, _)| count as u32);
-    let has_vanished = state.missing_data() == Some(MissingData::NoLongerReported);
-    let has_problem = has_open_alert || has_vanished || is_failing(state);
-    let mut needed = if has_problem && members > 0 { members.max(before) } else { members };
+    let (before, has_vanished) = (stored_members(state), has_vanished(state));
+    let mut needed = needed_members(presence, state);
     // A ratio without requests must not restart the wait.
     let is_idle = has_vanished && !value.is_finite();
     if members < needed && (is_idle || outcome.state.last_status == Status::Normal) {
-        let what = format!("{} of its {needed} series vanished", needed - members);
         if !has_vanished {
-            let mut held = keep_problem_open(&what, subject, ctx);
-            if has_lazy_members {
-                let remark = &held.state.last_error;
-                held.state.last_error =
-                    format!("{remark}, which otherwise ends after {LAZY_WAIT_MINUTES} minutes");
-            }
-            return held;
+            return await_members(presence, subject, ctx);
         }
-        if is_idle || !has_lazy_members || ctx.now - state.last_status_change < LAZY_WAIT_MINUTES * 60 {
+        if is_idle || !has_waited(presence, state, ctx) {
             return Outcome { state: state.clone(), ..Outcome::default() };
         }
         // The wait takes the place of consecutive samples.
         let at_once = Module { flip_flop: FlipFlop::default(), ..module.clone() };
         outcome = apply_value(value, (agent, &at_once, state), slot, ctx);
+        let what = describe_loss(presence, state);
         outcome.state.last_error = format!("{what}, and did not return within {LAZY_WAIT_MINUTES} minutes");
         needed = members;
     }
@@ -79,6 +70,56 @@ pub fn record_series(
         outcome.increment_changed = true;
     }
     outcome
+}
+
+/// Handles a series that exists, but does not meet its rule's condition. It times out like a short-lived one, so that a value
+/// that returns at once continues its problem. Returns `None` if nothing changes now.
+pub fn record_unmet_series(
+    presence: Presence,
+    subject @ (_, _, state): (&Agent, &Module, &ModuleState),
+    ctx: &Context<'_>,
+) -> Option<Outcome> {
+    let is_complete = presence.members >= needed_members(presence, state);
+    match has_vanished(state) {
+        true => (is_complete || has_waited(presence, state, ctx))
+            .then(|| clear_status(MissingData::Removed, subject, ctx)),
+        false => (!is_complete).then(|| await_members(presence, subject, ctx)),
+    }
+}
+
+/// Returns the number of members that was last stored. A series is no counter, so the stored base is free for it.
+fn stored_members(state: &ModuleState) -> u32 {
+    state.increment.map_or(0, |(count, _)| count as u32)
+}
+
+/// Returns with how many members a series may recover.
+fn needed_members(Presence { members, has_open_alert, .. }: Presence, state: &ModuleState) -> u32 {
+    let has_problem = has_open_alert || has_vanished(state) || is_failing(state);
+    if has_problem && members > 0 { members.max(stored_members(state)) } else { members }
+}
+
+fn describe_loss(presence: Presence, state: &ModuleState) -> String {
+    let needed = needed_members(presence, state);
+    format!("{} of its {needed} series vanished", needed - presence.members)
+}
+
+/// Keeps the problem of an aggregate that has lost members.
+fn await_members(presence: Presence, subject: (&Agent, &Module, &ModuleState), ctx: &Context<'_>) -> Outcome {
+    let mut held = keep_problem_open(&describe_loss(presence, subject.2), subject, ctx);
+    if presence.has_lazy_members {
+        let remark = &held.state.last_error;
+        held.state.last_error = format!("{remark}, which otherwise ends after {LAZY_WAIT_MINUTES} minutes");
+    }
+    held
+}
+
+/// Returns whether a series that is no longer reported has waited long enough for its members.
+fn has_waited(presence: Presence, state: &ModuleState, ctx: &Context<'_>) -> bool {
+    presence.has_lazy_members && ctx.now - state.last_status_change >= LAZY_WAIT_MINUTES * 60
+}
+
+fn has_vanished(state: &ModuleState) -> bool {
+    state.missing_data() == Some(MissingData::NoLongerReported)
 }
 
 fn is_failing(state: &ModuleState) -> bool {
@@ -136,14 +177,16 @@ pub fn time_out_series(
             let next = ModuleState { last_error: reason.label().to_owned(), ..state.clone() };
             build_outcome(state, next, None, false, Vec::new(), ctx.now)
         }),
-        _ => (state.status != Status::NotInit || state.missing_data() != Some(reason)).then(|| {
-            let mut outcome =
-                Observation::NotApplicable.apply(reason.label(), (agent, module, state), ctx.now, ctx);
-            // The time until its deletion starts now, even if it has been without a value for long.
-            outcome.state.last_status_change = ctx.now;
-            outcome
-        }),
+        _ => (state.status != Status::NotInit || state.missing_data() != Some(reason))
+            .then(|| clear_status(reason, (agent, module, state), ctx)),
     }
+}
+
+fn clear_status(reason: MissingData, subject: (&Agent, &Module, &ModuleState), ctx: &Context<'_>) -> Outcome {
+    let mut outcome = Observation::NotApplicable.apply(reason.label(), subject, ctx.now, ctx);
+    // The time until its deletion starts now, even if it has been without a value for long.
+    outcome.state.last_status_change = ctx.now;
+    outcome
 }
 
 /// Returns why a series is missing; `None` if that is settled already.
@@ -178,6 +221,7 @@ mod tests {
     use crate::{GlobalSettings, Value};
     use MissingData::{NoLongerReported, Removed, Retired, SourceFailed};
     use Status::{Critical, Normal, NotInit, Unknown};
+    use elpis_metrics::{Filter, Selection};
 
     struct Fixture {
         agent: Agent,
@@ -327,6 +371,154 @@ mod tests {
             201,
         );
         assert_eq!((describe(&next.state), next.increment_changed), ((Normal, None), true));
+    }
+
+    /// Scrapes each response four times, as a data server would apply them. Returns whether the rule's module for the job `a`
+    /// has a problem after each, and fails if one ends in between. `None` = the check loses what it remembers.
+    fn follow(rule: &str, responses: &[Option<&str>]) -> Vec<bool> {
+        let fixture = Fixture::new(rule);
+        let rules = elpis_metrics::parse_rules(rule).unwrap();
+        let selection = Selection { rules: &rules, template: None, filter: &Filter::default() };
+        let (mut state, mut counters) = (ModuleState::new(&fixture.module), None);
+        let (mut now, mut is_short_lived, mut problems) = (1_000, false, Vec::new());
+        for response in responses {
+            let Some(response) = response else {
+                counters = None;
+                continue;
+            };
+            let mut history = Vec::new();
+            for _ in 0..4 {
+                now += 10;
+                let previous = counters.as_ref().map(|counters| (counters, 10.0));
+                let text = exposition(response, now);
+                let scrape = elpis_metrics::scrape(&text, selection, previous, 0.0, &false.into()).unwrap();
+                assert_eq!(scrape.extent, Extent::Complete, "{rule}: {:?}", scrape.gaps);
+                let (subject, ctx) = ((&fixture.agent, &fixture.module, &state), fixture.at(now));
+                let series = scrape
+                    .series
+                    .iter()
+                    .chain(&scrape.unmet)
+                    .find(|one| ["M", "Ma", "Ma1"].contains(&&*one.name));
+                let mut outcome = None;
+                if let Some(Series { value, traits, .. }) = series {
+                    is_short_lived = traits.is_short_lived;
+                    let SeriesTraits { members, has_lazy_members, .. } = *traits;
+                    outcome = value.and_then(|value| {
+                        let presence = Presence { value, members, has_lazy_members, has_open_alert: false };
+                        match traits.is_unmet {
+                            true => record_unmet_series(presence, subject, &ctx),
+                            false => Some(record_series(presence, subject, now, &ctx)),
+                        }
+                    });
+                }
+                let is_pending = series.is_some_and(|one| one.value.is_none());
+                if outcome.is_none() && !is_pending && now - state.utimestamp > 20 {
+                    let last_scrape = Some((now, scrape.extent));
+                    let absence = Absence { is_short_lived, last_scrape, ..fixture.absent(None) };
+                    outcome = time_out_series(absence, subject, &ctx);
+                }
+                state = outcome.map_or(state, |outcome| outcome.state);
+                counters = Some(scrape.counters);
+                history.push(is_failing(&state) || has_vanished(&state));
+            }
+            let was_open = problems.last() == Some(&true);
+            assert!(!(was_open && history[3] && history.contains(&false)), "{rule}: a gap at {response}");
+            problems.push(history[3]);
+        }
+        problems
+    }
+
+    /// Expands series such as `a1=5`, which is the instance 1 of the job `a`. The job `z` is always healthy.
+    fn exposition(series: &str, now: i64) -> String {
+        series.split_whitespace().chain(["z9=0"]).fold(String::new(), |text, one| {
+            let (labels, value) = (format!("{{job=\"{}\",id=\"{}\"}}", &one[..1], &one[1..2]), &one[3..]);
+            let number: f64 = value.parse().unwrap();
+            let ok = if number == 0.0 { format!("ok{labels} 1\n") } else { String::new() };
+            format!("{text}x{labels} {value}\nx_total{labels} {}\none{labels} 1\n{ok}", number * now as f64)
+        })
+    }
+
+    #[test]
+    fn a_problem_ends_with_a_recovery_but_not_with_a_loss_of_series_whatever_the_expression() {
+        let conditions =
+            ["x > 0", "0 < x", "x >= one", "x > 0 < 9", "x_total > 0", "(x > 0) * one", "x unless ok", "x"];
+        let shapes = [
+            ("#", "{job}{id}"),
+            ("sum(#)", ""),
+            ("max(#)", ""),
+            ("count(#)", ""),
+            ("100 * sum(#) / sum(one)", ""),
+            ("sum(#) > 0", ""),
+            ("sum by (job) (#)", "{job}"),
+            ("count by (job) (#)", "{job}"),
+            ("count by (job) (#) > 0", "{job}"),
+            ("100 * count by (job) (#) / count by (job) (one)", "{job}"),
+            ("count by (job) (one) * count by (job) (#)", "{job}"),
+            ("max(count by (job) (#))", ""),
+            ("count(count by (job) (#))", ""),
+            ("count(sum by (job) (#) > 0)", ""),
+            ("sum(label_replace(#, 'b', '$1', 'id', '(.*)'))", ""),
+        ];
+        let (bad, good, lost) = (Some("a1=5 a2=0"), Some("a1=0 a2=0"), Some("a2=0"));
+        for (condition, (shape, name)) in
+            conditions.into_iter().flat_map(|one| shapes.map(|shape| (one, shape)))
+        {
+            // That would measure the number of series.
+            if condition == "x" && (shape.contains("count(#)") || shape.contains("count by (job) (#)")) {
+                continue;
+            }
+            let rule = format!("{} as M{name} critical 1..", shape.replace('#', &format!("({condition})")));
+            for (keyword, responses, expected) in [
+                ("", &[good, bad, good][..], &[false, true, false][..]),
+                ("", &[bad, lost, bad, lost, good], &[true, true, true, true, false]),
+                ("", &[bad, Some(""), good], &[true, true, false]),
+                ("", &[bad, None, lost, None, good], &[true, true, false]),
+                ("", &[bad, None, good], &[true, false]),
+                ("", &[Some("a1=5 a2=5"), bad, good], &[true, true, false]),
+                // Healthy series come and go, and those that are expected to may end a problem.
+                (
+                    "",
+                    &[good, lost, Some(""), Some("a1=0"), Some("a1=5"), Some("a1=0")],
+                    &[false, false, false, false, true, false],
+                ),
+                ("short-lived", &[bad, lost], &[true, false]),
+            ] {
+                assert_eq!(
+                    follow(&format!("{rule} {keyword}"), responses),
+                    expected,
+                    "{rule} {keyword}: {responses:?}"
+                );
+            }
+            if !name.contains("id") {
+                assert_eq!(
+                    follow(&format!("{rule} changing"), &[bad, lost]),
+                    [true, false],
+                    "{rule} changing"
+                );
+            }
+        }
+        for rule in ["x > 0 as M{job}{id}", "sum(x > 0) as M", "count(x > 0) as M"] {
+            let responses = [bad, Some("a1=NaN a2=0"), good];
+            assert_eq!(follow(&format!("{rule} critical 1.."), &responses), [true, true, false], "{rule}");
+        }
+    }
+
+    #[test]
+    fn an_unmet_sum_of_rates_stops_waiting_for_its_members() {
+        let fixture = Fixture::new("sum(a_total > 0) critical 90..");
+        let presence =
+            |value, members| Presence { value, members, has_lazy_members: true, has_open_alert: false };
+        let unmet = |state: &ModuleState, now| {
+            record_unmet_series(
+                presence(f64::NAN, 2),
+                (&fixture.agent, &fixture.module, state),
+                &fixture.at(now),
+            )
+        };
+        let failing = fixture.record_presence(&fixture.after(&[]), presence(99.0, 3), 100).state;
+        let held = unmet(&failing, 200).unwrap().state;
+        assert!(unmet(&held, 1_099).is_none());
+        assert_eq!(describe(&unmet(&held, 1_100).unwrap().state), (NotInit, Some(Removed)));
     }
 
     #[test]
