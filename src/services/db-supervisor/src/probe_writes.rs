@@ -101,13 +101,12 @@ impl ProbeWriter {
         let Some(slot) = (0..MAX_PENDING_WRITES).find(|slot| !self.pending.contains_key(slot)) else {
             return Ok(());
         };
-        let mut text = "START TRANSACTION; ".to_owned();
+        let mut text = format!(
+            "INSERT INTO elpis_group.heartbeat (slot, n) VALUES ({slot}, 1) ON DUPLICATE KEY UPDATE n=n+1"
+        );
         if matches!(purpose, WritePurpose::Fence { .. }) && !fence_rows.is_empty() {
-            text.push_str(&format!("{}; ", upsert_fence(fence_rows)?));
+            text = format!("START TRANSACTION; {}; {text}; COMMIT", upsert_fence(fence_rows)?);
         }
-        text.push_str(&format!(
-            "INSERT INTO elpis_group.heartbeat (slot, n) VALUES ({slot}, 1) ON DUPLICATE KEY UPDATE n=n+1; COMMIT"
-        ));
         if purpose != WritePurpose::Probe {
             self.last_write = Some(Instant::now());
         }

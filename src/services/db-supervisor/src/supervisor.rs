@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use verification::Verification;
 use watchdog::Watchdog;
@@ -244,14 +244,24 @@ impl Supervisor {
                 .step(task.applied.as_ref(), self.last_poll_ok && self.observed_instance.is_some(), low_space)
                 .await;
             self.schema_syncer.step(Instant::now()).await;
-            tokio::select! {
-                () = channels.stop.cancelled() => return,
-                () = sleep(delay) => {}
-                changed = channels.tasks.changed() => if changed.is_err() { return },
-                () = self.server.wait_for_exit() => {}
-                () = channels.rebuild_requests.notified() => self.integrity.request_rebuild(),
-                Some((slot, result)) = write_results.recv() => self.handle_write_result(slot, result),
-                () = seed::wait_for_seed(&mut self.seed_transfer) => self.finish_seed(),
+            let next_poll = Instant::now() + delay;
+            loop {
+                tokio::select! {
+                    () = channels.stop.cancelled() => return,
+                    () = sleep_until(next_poll) => {}
+                    changed = channels.tasks.changed() => if changed.is_err() { return },
+                    () = self.server.wait_for_exit() => {}
+                    () = channels.rebuild_requests.notified() => self.integrity.request_rebuild(),
+                    Some((slot, result)) = write_results.recv() => {
+                        let is_expected = self.is_expected(&result);
+                        self.handle_write_result(slot, result);
+                        if is_expected {
+                            continue;
+                        }
+                    }
+                    () = seed::wait_for_seed(&mut self.seed_transfer) => self.finish_seed(),
+                }
+                break;
             }
             while let Ok((slot, result)) = write_results.try_recv() {
                 self.handle_write_result(slot, result);

@@ -43,6 +43,12 @@ impl WriteProbe {
 }
 
 impl Supervisor {
+    /// Returns whether a result only confirms what has been reported, so that it needs no poll of its own.
+    pub(super) fn is_expected(&self, result: &WriteResult) -> bool {
+        let is_healthy = self.local.writable && self.stuck_since.is_none();
+        is_healthy && result.purpose == WritePurpose::Probe && result.outcome.is_ok()
+    }
+
     /// Handles the result of a write that was acknowledged or failed.
     pub(super) fn handle_write_result(&mut self, slot: u16, result: WriteResult) {
         let Some(WriteResult { purpose, round, outcome }) = self.writer.complete(slot, result) else {
