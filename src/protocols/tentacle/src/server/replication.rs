@@ -55,6 +55,8 @@ struct ReconcileState {
     ready: HashMap<u16, u64>,
     /// Whether `ready` has changes that have not been published to the data server yet.
     readiness_changed: bool,
+    /// The map for which all owned shards are ready and published.
+    taken_over: Option<Arc<ClusterMap>>,
     /// Entries with their own file that are known to be stored on the owner.
     delivered: HashMap<u16, (Owner, HashSet<EntryId>)>,
     /// Journal entries that are known to be stored on the owner.
@@ -202,7 +204,11 @@ impl Replicator {
 
     /// Fetches the spool entries of newly owned shards from every live node, then marks the shards as ready
     /// for the data server.
-    async fn take_over(&self, map: &ClusterMap, state: &mut ReconcileState) -> Result<(), SpoolError> {
+    async fn take_over(&self, map: &Arc<ClusterMap>, state: &mut ReconcileState) -> Result<(), SpoolError> {
+        if state.taken_over.as_ref().is_some_and(|known| Arc::ptr_eq(known, map)) {
+            return Ok(());
+        }
+        state.taken_over = None;
         let owned: BTreeMap<u16, u64> = shards(map)
             .filter(|(_, owner)| owner.node == self.cluster.node)
             .map(|(shard, owner)| (shard, owner.epoch))
@@ -228,7 +234,9 @@ impl Replicator {
             state.readiness_changed = true;
             self.publish_readiness(state).await?;
         }
-        self.publish_readiness(state).await
+        self.publish_readiness(state).await?;
+        state.taken_over = Some(map.clone());
+        Ok(())
     }
 
     async fn publish_readiness(&self, state: &mut ReconcileState) -> Result<(), SpoolError> {

@@ -8,7 +8,7 @@ use crate::lag::SpoolPosition;
 use elpis_agentxml::extract_agent_name;
 use elpis_monitor::AgentId;
 use elpis_tentacle::spool::{Entry, EntryId, Spool, SpoolError, Stored, Tail};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -43,8 +43,6 @@ struct ShardQueue {
     /// Whether to list the directory again even if its modification time is unchanged, because that time is
     /// coarse.
     needs_relist: bool,
-    /// Whether all of the shard's pending journal entries must be read again.
-    needs_journal_reread: bool,
     waiting: BTreeMap<EntryId, Entry>,
     /// The first file that has not been listed. No entry from this id on may be returned until it is listed.
     first_unlisted: Option<EntryId>,
@@ -70,6 +68,12 @@ pub(super) struct Scanner {
     /// Why the last poll of the journal failed.
     journal_error: Option<String>,
     queues: BTreeMap<u16, ShardQueue>,
+    /// The shards whose queues may be occupied. A lane has thousands, so a poll must not visit the others.
+    occupied: BTreeSet<u16>,
+    /// The shards that are not ready yet.
+    unready: HashSet<u16>,
+    /// The shards whose pending journal entries must all be read again.
+    reread: HashSet<u16>,
     listed_at: Instant,
     next_list: Instant,
     next_full_list: Instant,
@@ -95,6 +99,9 @@ impl Scanner {
             spool,
             crashes,
             queues: BTreeMap::new(),
+            occupied: BTreeSet::new(),
+            unready: HashSet::new(),
+            reread: HashSet::new(),
             listed_at: Instant::now(),
             next_list: Instant::now(),
             next_full_list: Instant::now(),
@@ -112,6 +119,7 @@ impl Scanner {
         if self.queues.get(&shard).is_none_or(|queue| queue.epoch != epoch) {
             self.remove_shard(shard);
             self.queues.insert(shard, ShardQueue { epoch, ..ShardQueue::default() });
+            self.unready.insert(shard);
             self.is_list_due = true;
         }
     }
@@ -120,6 +128,8 @@ impl Scanner {
         if let Some(queue) = self.queues.remove(&shard) {
             self.listed -= queue.waiting.len();
         }
+        self.unready.remove(&shard);
+        self.reread.remove(&shard);
     }
 
     /// Records that an entry has been removed from the spool.
@@ -143,6 +153,7 @@ impl Scanner {
         queue.in_flight.remove(&entry.id);
         queue.first_unlisted = queue.first_unlisted.into_iter().chain([entry.id]).min();
         (queue.needs_relist, self.is_list_due) = (true, true);
+        self.occupied.insert(entry.shard);
         self.listed += usize::from(queue.waiting.insert(entry.id, entry).is_none());
     }
 
@@ -153,6 +164,7 @@ impl Scanner {
             self.listed_at = Instant::now();
             self.list();
             self.retry_skipped();
+            self.occupied.retain(|shard| self.queues.get(shard).is_some_and(ShardQueue::is_occupied));
             self.next_list = Instant::now() + LIST_INTERVAL;
         }
         let (mut found, mut values_read, mut bytes) = (Vec::new(), 0, 0);
@@ -229,9 +241,13 @@ impl Scanner {
         self.listed > 0
     }
 
+    fn occupied_queues(&self) -> impl Iterator<Item = (&u16, &ShardQueue)> {
+        self.occupied.iter().filter_map(|shard| self.queues.get_key_value(shard))
+    }
+
     /// Returns why the journal, a directory or a report is unreadable, if one is.
     pub(super) fn error(&self) -> Option<&String> {
-        let of_shard = self.queues.values().find_map(|queue| {
+        let of_shard = self.occupied_queues().find_map(|(_, queue)| {
             let is_unreadable =
                 !queue.skipped.is_empty() || (queue.read_errors > 0 && !queue.waiting.is_empty());
             queue.list_error.as_ref().or(queue.last_read_error.as_ref().filter(|_| is_unreadable))
@@ -242,7 +258,7 @@ impl Scanner {
     /// Returns how far the spool has been processed.
     pub(super) fn position(&self) -> SpoolPosition {
         let (mut oldest_ms, mut deferred_ms) = (HashMap::new(), HashMap::new());
-        for (shard, queue) in &self.queues {
+        for (shard, queue) in self.occupied_queues() {
             oldest_ms.extend(queue.oldest_ms().map(|ms| (*shard, ms)));
             for (id, agent) in &queue.in_flight {
                 if let Some(agent) = agent {
@@ -294,11 +310,14 @@ impl Scanner {
     /// small journal entry is found before that entry is returned.
     fn list(&mut self) {
         // A shard is ready only once the copies held by other nodes have arrived here.
-        if self.queues.values().any(|queue| !queue.ready) {
+        if !self.unready.is_empty() {
             let readiness = self.spool.readiness();
             for (shard, queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.ready) {
-                queue.ready = readiness.get(shard) == Some(&queue.epoch);
-                (queue.needs_relist, queue.needs_journal_reread) = (queue.ready, queue.ready);
+                if readiness.get(shard) == Some(&queue.epoch) {
+                    (queue.ready, queue.needs_relist) = (true, true);
+                    self.unready.remove(shard);
+                    self.reread.insert(*shard);
+                }
             }
         }
         self.poll_journal();
@@ -327,6 +346,7 @@ impl Scanner {
             }
             queue.needs_relist = has_changed;
             queue.modified = time;
+            self.occupied.insert(shard);
             let files = self.spool.files(shard);
             queue.list_error = files.as_ref().err().map(ToString::to_string);
             match files {
@@ -357,20 +377,15 @@ impl Scanner {
     }
 
     fn poll_journal(&mut self) {
-        let new: HashSet<u16> = self
-            .queues
-            .iter()
-            .filter(|(_, queue)| queue.needs_journal_reread)
-            .map(|(shard, _)| *shard)
-            .collect();
         let is_followed = |shard| self.queues.get(&shard).is_some_and(|queue: &ShardQueue| queue.ready);
-        let polled = self.journal.poll(is_followed, &new);
+        let polled = self.journal.poll(is_followed, &self.reread);
         self.journal_error = polled.as_ref().err().map(ToString::to_string);
         let polled = match polled {
             Ok(polled) => polled,
             Err(error) => {
                 // The journal may have been partly consumed, so read it again for all shards.
-                self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = queue.ready);
+                self.reread =
+                    self.queues.iter().filter(|(_, queue)| queue.ready).map(|(shard, _)| *shard).collect();
                 return tracing::warn!(%error, "cannot read the spool's journal; retrying");
             }
         };
@@ -384,11 +399,12 @@ impl Scanner {
         }
         for entry in polled.entries {
             let Some(queue) = self.queues.get_mut(&entry.shard) else { continue };
+            self.occupied.insert(entry.shard);
             if !queue.is_taken(entry.id) && queue.waiting.insert(entry.id, entry).is_none() {
                 self.listed += 1;
             }
         }
-        self.queues.values_mut().for_each(|queue| queue.needs_journal_reread = false);
+        self.reread.clear();
     }
 }
 
@@ -407,6 +423,12 @@ fn crash_key(id: EntryId) -> [u8; 32] {
 }
 
 impl ShardQueue {
+    /// Returns whether it has an unfinished entry or an error.
+    fn is_occupied(&self) -> bool {
+        let has_entries = !(self.waiting.is_empty() && self.in_flight.is_empty() && self.skipped.is_empty());
+        has_entries || self.first_unlisted.is_some() || self.list_error.is_some()
+    }
+
     /// Returns whether an entry is in flight or skipped, so that it must not be listed again.
     fn is_taken(&self, id: EntryId) -> bool {
         self.in_flight.contains_key(&id) || self.skipped.contains_key(&id)
