@@ -124,6 +124,7 @@ pub use monitoring::agents::commands::{AddAgent, SetAgents};
 pub use monitoring::agents::create::{CreateRequest, Created};
 pub use monitoring::agents::delete::{DeleteAgent, DeleteModule};
 pub use monitoring::agents::list::{AgentSummary, MAX_SEARCH_WORDS, WordMatches};
+pub use monitoring::alerts::activity::Activity;
 pub use monitoring::alerts::channel_access::limiting_group;
 pub use monitoring::alerts::channels::{
     CHANNEL_SETTINGS, ChannelSettings, DeleteChannel, PutChannel, TestChannels,

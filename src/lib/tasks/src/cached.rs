@@ -26,9 +26,22 @@ impl<T> Cached<T> {
     /// # Errors
     /// The error of `read`, which is not cached.
     pub async fn get<E>(&mut self, read: impl Future<Output = Result<T, E>>) -> Result<&T, E> {
+        self.get_while(read, |_| true).await
+    }
+
+    /// Like [`Cached::get`], but reuses a value only if it shows that its feature is unused. This suits state that services
+    /// write, but only for objects that a command has created.
+    ///
+    /// # Errors
+    /// The error of `read`, which is not cached.
+    pub async fn get_while<E>(
+        &mut self,
+        read: impl Future<Output = Result<T, E>>,
+        is_unused: fn(&T) -> bool,
+    ) -> Result<&T, E> {
         let is_changed = self.changes.borrow_and_update().has_changed();
         let entry = match self.entry.take() {
-            Some(entry) if !is_changed && entry.0.elapsed() < RESYNC_INTERVAL => entry,
+            Some(entry) if !is_changed && entry.0.elapsed() < RESYNC_INTERVAL && is_unused(&entry.1) => entry,
             _ => (Instant::now(), read.await?),
         };
         Ok(&self.entry.insert(entry).1)

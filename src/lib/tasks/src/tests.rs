@@ -110,6 +110,9 @@ async fn a_cache_keeps_a_value_until_a_change_and_never_an_error() {
     tasks.announce_change();
     assert_eq!(cache.get(ready(Err("failed"))).await, Err("failed"));
     assert_eq!(cache.get(ready(Ok::<_, &str>(2))).await, Ok(&2));
+    for (read, expected) in [(3, 3), (0, 0), (4, 0)] {
+        assert_eq!(cache.get_while(ready(Ok::<_, &str>(read)), |count| *count == 0).await, Ok(&expected));
+    }
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -45,6 +45,8 @@ pub(crate) struct ServerContext {
     pub(crate) unreachable: Mutex<BTreeMap<u16, Vec<UnreachableTargets>>>,
     /// Notified when the change feed announces an export target.
     pub(crate) export_target_added: tokio::sync::Notify,
+    /// Whether any node may hold reports, as the change feed has last seen.
+    pub(crate) has_held_reports: AtomicBool,
     /// Name of this process's fence row.
     pub(crate) writer_name: String,
     database_epoch: AtomicU64,
@@ -148,6 +150,7 @@ impl ServerContext {
                         spool_metrics: SpoolMetrics::default(),
                         spool_errors: SpoolErrors::default(),
                         unreachable: Mutex::default(),
+                        has_held_reports: AtomicBool::new(true),
                         export_target_added: tokio::sync::Notify::new(),
                         writer_name: name,
                         database_epoch,

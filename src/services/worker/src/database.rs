@@ -6,7 +6,7 @@ use elpis_store::{Endpoint, Routing, Secret, Store, StoreError};
 use elpis_tasks::Tasks;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -57,10 +57,21 @@ pub(crate) async fn connected(mut stores: watch::Receiver<Option<Store>>) -> Opt
     stores.wait_for(Option::is_some).await.ok()?.clone()
 }
 
-/// Wakes the tasks when the configuration changes.
-pub(crate) async fn follow_revision(stores: watch::Receiver<Option<Store>>, tasks: Tasks) {
+/// Wakes the tasks when the configuration changes, and notifies `pending_traps` while there are any.
+pub(crate) async fn follow_revision(
+    stores: watch::Receiver<Option<Store>>,
+    tasks: Tasks,
+    pending_traps: Arc<Notify>,
+) {
     if let Some(store) = connected(stores).await {
-        tasks.follow_revision(|| store.config_revision()).await;
+        let read = || async {
+            let (revision, has_traps) = store.config_revision_and_pending_traps().await?;
+            if has_traps {
+                pending_traps.notify_one();
+            }
+            Ok::<_, StoreError>(Some(revision))
+        };
+        tasks.follow_revision(read).await;
     }
 }
 

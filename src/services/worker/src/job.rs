@@ -6,7 +6,9 @@ use elpis_store::{Store, Writer};
 use elpis_tasks::Tasks;
 use futures_util::future::BoxFuture;
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// A cluster-wide singleton task that runs on the node that Raft assigns it to.
 pub trait Job: Send + Sync + 'static {
@@ -81,6 +83,8 @@ pub struct RunContext {
     pub requested: bool,
     pub(crate) link: NodeClient,
     pub(crate) tasks: Tasks,
+    /// Notified at each poll of the revision that finds pending traps.
+    pub(crate) pending_traps: Arc<Notify>,
 }
 
 impl RunContext {

@@ -37,6 +37,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -69,7 +70,8 @@ pub async fn run(
     let task_progress = progress.clone();
     let tasks = Tasks::new(move |errors| task_progress.set_task_error(errors));
     let mut node_tasks = JoinSet::new();
-    node_tasks.spawn(database::follow_revision(database.store(), tasks.clone()));
+    let pending_traps = Arc::new(Notify::new());
+    node_tasks.spawn(database::follow_revision(database.store(), tasks.clone(), pending_traps.clone()));
     node_tasks.spawn(trap_intake::run(link.clone(), database.store(), tasks.clone()));
     for job in &jobs {
         let (job, context) =
@@ -106,6 +108,7 @@ pub async fn run(
                     store: database.store(),
                     health: health.clone(),
                     tasks: tasks.clone(),
+                    pending_traps: pending_traps.clone(),
                 };
                 running.insert(job.name().to_owned(), runner.spawn());
             }

@@ -10,7 +10,7 @@ use elpis_store::{CommitError, Store, Writer};
 use elpis_tasks::{Next, Tasks};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -59,6 +59,7 @@ pub(crate) struct JobRunner {
     pub(crate) store: watch::Receiver<Option<Store>>,
     pub(crate) health: Arc<WorkerHealth>,
     pub(crate) tasks: Tasks,
+    pub(crate) pending_traps: Arc<Notify>,
 }
 
 impl JobRunner {
@@ -129,9 +130,9 @@ impl JobRunner {
         self.with_retries(|| store.begin_job(&self.writer, self.now())).await;
         let (now, started) = (self.now(), Instant::now());
         let (writer, link, tasks) = (self.writer.clone(), self.link.clone(), self.tasks.clone());
-        let result = self
-            .execute(RunContext { store: store.clone(), writer, now, requested, link, tasks }, runs)
-            .await;
+        let (store_of_run, pending_traps) = (store.clone(), self.pending_traps.clone());
+        let run = RunContext { store: store_of_run, writer, now, requested, link, tasks, pending_traps };
+        let result = self.execute(run, runs).await;
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let (job, epoch) = (self.job.name(), self.writer.session);
         match &result {

@@ -104,7 +104,6 @@ pub(crate) async fn replace(c: &mut MySqlConnection, servers: &[ServerRow]) -> R
         q.add(server.queued);
     };
     UPSERT.run(c, servers, |_| 400, bind).await?;
-    sqlx::query(DELETE_SERVERS).bind(&names).execute(&mut *c).await?;
     let bind_state = |q: &mut Binder, server: &ServerRow| {
         q.add(truncate(&server.name, 100));
         q.add(server.server_type());
@@ -112,7 +111,10 @@ pub(crate) async fn replace(c: &mut MySqlConnection, servers: &[ServerRow]) -> R
         q.add(server.lag_s);
     };
     UPSERT_STATE.run(c, servers, |_| 120, bind_state).await?;
-    sqlx::query(DELETE_SERVER_STATES).bind(&names).execute(&mut *c).await?;
+    if ids.iter().any(|row| servers.iter().all(|server| row.1 != truncate(&server.name, 100))) {
+        sqlx::query(DELETE_SERVERS).bind(&names).execute(&mut *c).await?;
+        sqlx::query(DELETE_SERVER_STATES).bind(&names).execute(&mut *c).await?;
+    }
     Ok(())
 }
 

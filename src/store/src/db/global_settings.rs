@@ -6,11 +6,19 @@ use elpis_monitor::alert::parse_calendar;
 use elpis_monitor::{GlobalSettings, NewAgentPolicy};
 use std::collections::HashMap;
 
-pub(crate) const SETTINGS: &str = "SELECT token, value FROM tconfig WHERE token IN ('unknown_interval', 'unknown_events', \
-    'async_recovery', 'event_auto_validation', 'dataserver_lifo', 'graph_precision', 'text_going_down_normal', \
-    'text_going_up_critical', 'text_going_up_warning', 'text_going_down_warning', 'text_going_unknown', 'timezone', 'special_days', \
-    'max_modules_per_agent', 'max_new_agents_per_hour', 'new_agents', 'agentaccess', \
-    'event_purge')";
+/// The tokens in `tconfig` that hold the settings.
+macro_rules! setting_tokens {
+    () => {
+        "'unknown_interval', 'unknown_events', 'async_recovery', 'event_auto_validation', 'dataserver_lifo', 'graph_precision', \
+        'text_going_down_normal', 'text_going_up_critical', 'text_going_up_warning', 'text_going_down_warning', \
+        'text_going_unknown', 'timezone', 'special_days', 'max_modules_per_agent', 'max_new_agents_per_hour', 'new_agents', \
+        'agentaccess', 'event_purge'"
+    };
+}
+pub(crate) use setting_tokens;
+
+pub(crate) const SETTINGS: &str =
+    concat!("SELECT token, value FROM tconfig WHERE token IN (", setting_tokens!(), ")");
 
 pub(crate) fn settings(rows: Vec<(String, String)>) -> GlobalSettings {
     let rows: HashMap<String, String> = rows.into_iter().collect();

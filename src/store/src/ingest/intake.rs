@@ -180,11 +180,14 @@ impl Store {
     /// Returns the limits that reports currently exceed.
     #[boxed]
     pub async fn limit_hits(&self, now: i64) -> Result<Vec<LimitHit>, StoreError> {
-        let settings = self.settings().await?;
         let rows: Vec<(u32, String, u32, i64)> = read!(self, "reading limit hits", |c| {
             // The console's privilege comes with this migration.
             Ok(until_migrated::<70, _>(sqlx::query_as(LIMIT_HITS).bind(now).fetch_all(c).await)?)
         })?;
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let settings = self.settings().await?;
         let hit = |(key, agent_name, limit, until): (u32, String, u32, i64)| {
             let (kind, agent) = match FIXED_LIMITS.into_iter().find(|(_, bit)| limit == 0 && key & bit != 0) {
                 Some((kind, bit)) => (kind, key & !bit),

@@ -2,6 +2,7 @@
 //! notifications. The tables were added in schema 6. During a rolling update, a new version may find a
 //! database without them and then sends no alerts.
 
+pub(crate) mod activity;
 mod aggregates;
 pub(crate) mod cascade;
 pub(crate) mod channel_access;
@@ -39,7 +40,8 @@ pub(crate) use state::{enqueue_notifications, load, write};
 
 pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
-        Data: cascade::STATEMENTS, compound::STATEMENTS, rules::STATEMENTS, state::for_results(), rules::inherited_gaps::READ;
+        Data: activity::STATEMENTS, cascade::STATEMENTS, compound::STATEMENTS, rules::STATEMENTS, state::for_results(),
+            rules::inherited_gaps::READ;
         Worker: delivery::READ_DELIVERY, outbox::STATEMENTS, resolves::STATEMENTS, rules::STATEMENTS,
             rules::inherited_gaps::READ;
         Console: compound::commands::STATEMENTS, delivery::STATEMENTS, rules::commands::STATEMENTS,

@@ -1,5 +1,6 @@
 //! Reads the operators' changes, and the state that alerts need from other shards, once for all lanes.
 
+use super::held;
 use crate::context::ServerContext;
 use crate::loader::LoadResult;
 use elpis_monitor::AgentId;
@@ -9,6 +10,7 @@ use elpis_tasks::Next;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
@@ -94,13 +96,29 @@ impl ChangeFeed {
         let mut task = task.with_max_backoff(SETTINGS_POLL_INTERVAL);
         // The session has just read them.
         task.wait(Next::After(AGENT_POLL_INTERVAL * 2)).await;
+        let mut sent_digest = None;
         loop {
-            let results = [
-                self.send_settings().await,
-                self.send_rules(position).await,
-                self.send_cascade(&mut had_cascade).await,
-                self.send_compounds().await,
-            ];
+            // Without the summary, everything is read.
+            let summary = self.server.store.activity().await;
+            let activity = summary.as_ref().ok().copied();
+            let (digest, mut results) = (activity.map(|one| one.digest), vec![summary.map(drop)]);
+            let has_held_reports = activity.is_none_or(|one| one.has_held_reports);
+            self.server.has_held_reports.store(has_held_reports, Ordering::Relaxed);
+            if !has_held_reports {
+                // The lanes no longer repeat a read that has failed.
+                self.server.health.succeeded(held::OPERATION);
+            }
+            if digest.is_none() || digest != sent_digest {
+                let sent = [self.send_settings().await, self.send_rules(position).await];
+                sent_digest = digest.filter(|_| sent.iter().all(Result::is_ok));
+                results.extend(sent);
+            }
+            if had_cascade || activity.is_none_or(|one| one.may_have_cascade) {
+                results.push(self.send_cascade(&mut had_cascade).await);
+            }
+            if activity.is_none_or(|one| one.has_compounds) {
+                results.push(self.send_compounds().await);
+            }
             task.finish_step(results.into_iter().collect::<Result<(), _>>().map(|()| Next::Interval)).await;
         }
     }

@@ -16,10 +16,13 @@ use elpis_store::admission::{
     MAX_HELD_REPORTS, MAX_HELD_REPORTS_PER_AGENT, MAX_PENDING_AGENTS, PendingDetails,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The name of their read in the database health.
+pub(super) const OPERATION: &str = "held reports";
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of an agent's name, in characters.
 const MAX_NAME_CHARS: usize = 255;
@@ -156,6 +159,7 @@ impl Admission {
     pub(super) fn start_release(&mut self, eval: &Evaluation, lookups: &Lookups) {
         let now = Instant::now();
         if self.next_release.is_some_and(|at| now < at)
+            || !eval.env.server.has_held_reports.load(Ordering::Relaxed)
             || self.releasing.strong_count() > 0
             || eval.batches.committed < self.release_batches
         {
@@ -169,11 +173,11 @@ impl Admission {
             let held = match server.store.released_reports(|shard| shards.contains(&shard)).await {
                 Ok(held) => held,
                 Err(error) => {
-                    server.health.failed("held reports", &error);
+                    server.health.failed(OPERATION, &error);
                     return LookupResult::Released(Vec::new());
                 }
             };
-            server.health.succeeded("held reports");
+            server.health.succeeded(OPERATION);
             if held.is_empty() {
                 return LookupResult::Released(Vec::new());
             }

@@ -126,8 +126,16 @@ impl Dispatcher {
     }
 
     async fn run(mut self) -> JobResult {
-        let mut next_warning = Instant::now();
+        let (mut next_warning, run) = (Instant::now(), self.context.run.clone());
+        let (mut has_channels, mut task) = (
+            run.tasks.cached(),
+            run.tasks.start("wait for a channel", MIN_POLL_INTERVAL).with_step_limit(None),
+        );
         loop {
+            // This precedes the poll, which cancels the notifications of a channel that has just been deleted.
+            let read = async { run.store.channels().await.map(|channels| !channels.is_empty()) };
+            // The poll reports an error if it needs the channels.
+            let mut is_in_use = !matches!(has_channels.get(Box::pin(read)).await, Ok(false));
             let started = Instant::now();
             let pause = match Box::pin(self.poll()).await {
                 Ok(()) => poll_interval(started.elapsed()),
@@ -138,6 +146,7 @@ impl Dispatcher {
                         next_warning = Instant::now() + POLL_WARNING_INTERVAL;
                         tracing::warn!(%error, "cannot read the outbox; new notifications are delayed");
                     }
+                    is_in_use = true;
                     MIN_POLL_INTERVAL
                 }
             };
@@ -145,7 +154,8 @@ impl Dispatcher {
                 return Ok(self.totals.to_string());
             }
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(pause), if is_in_use => {}
+                () = task.wait(Next::OnChange), if !is_in_use => {}
                 // Poll immediately: more notifications may be queued for the channel that is now idle.
                 Some(finished) = self.tasks.join_next_with_id() => self.finish(finished),
             }

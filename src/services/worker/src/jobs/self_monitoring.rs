@@ -11,6 +11,7 @@ mod discovery;
 mod encryption;
 mod expiry;
 mod export_targets;
+mod features;
 mod gap;
 mod housekeeping;
 mod identity_providers;
@@ -39,16 +40,15 @@ mod trap_servers;
 
 use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;
-use elpis_monitor::alert::Condition;
 use elpis_monitor::stored_text::MISSED_RECIPIENTS_PREFIX;
 use elpis_node_api::SELF_MONITORING_LEVEL;
-use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store, StoreError};
+use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store};
 use elpis_tasks::Cached;
+use features::FeatureMonitor;
 use futures_util::future::BoxFuture;
 use gap::Gap;
 use housekeeping::HousekeepingMonitor;
 use ingest::Ingest;
-use job_metrics::{BackupAge, Operations};
 use nodes::ErrorCounters;
 use recording::RecordingMonitor;
 use report::Report;
@@ -83,6 +83,7 @@ struct SlowMetrics {
     housekeeping: HousekeepingMonitor,
     expiring: Cached<Vec<expiry::Expiring>>,
     incomplete_channels: Cached<Vec<String>>,
+    features: FeatureMonitor,
 }
 
 impl SlowMetrics {
@@ -116,6 +117,7 @@ impl SelfMonitoring {
             expiring: run.tasks.cached(),
             incomplete_channels: run.tasks.cached(),
             housekeeping: HousekeepingMonitor::default(),
+            features: FeatureMonitor::new(&run.tasks),
         };
         let (mut last_stored, mut reports) = (Instant::now(), 0);
         while started.elapsed() < RUN_DURATION {
@@ -149,7 +151,7 @@ impl SelfMonitoring {
         if !is_complete(&status) {
             return Err("not all nodes have reported to the master yet".into());
         }
-        let operations = read_operations(&run.store, run.now_ms().div_euclid(1000)).await;
+        let operations = slow.features.read_operations(&run.store, run.now_ms().div_euclid(1000)).await;
         let summary = run.store.encryption_summary().await;
         let summary = summary.map_err(|error| format!("Cannot read this metric: {error}"));
         let open = run.store.built_in_problems().await?;
@@ -173,20 +175,10 @@ impl SelfMonitoring {
         }
         let sql_access = run.store.sql_access().await;
         sql_views::measure(&mut report, &sql_access, run.store.is_external());
-        // A read error fails the report, because omitting these modules would resolve their alerts.
-        sync_remotes::measure(&mut report, &run.store.sync_remotes().await?);
-        export_targets::measure(&mut report, &run.store.export_targets().await?, run.cluster());
+        Box::pin(slow.features.measure(run, &mut report, &status)).await?;
         audit::measure(&mut report, run.store.audit_job_state().await?.as_ref());
-        discovery::measure(&mut report, &run.store.discovery_tasks().await?, run.cluster(), now);
-        policies::measure(&mut report, &run.store.policy_health().await?);
-        identity_providers::measure(&mut report, &run.store.provider_states().await?);
-        report_schedules::measure(&mut report, &run.store.report_schedule_health(run.cluster(), now).await?);
         let trap_nodes = run.store.trap_nodes().await?;
         trap_servers::measure(&mut report, &status, run.link.welcome().node, &trap_nodes);
-        if run.store.remote_settings().await?.is_enabled {
-            let gateways = run.store.remote_gateways().await?;
-            remote_gateways::measure(&mut report, &status, run.link.welcome().node, &gateways);
-        }
         recording.measure(run, &mut report, &status).await;
         slow.housekeeping.measure(&run.store, &mut report).await;
         let clock = run.store.clock(run.now_ms().div_euclid(1000)).await?;
@@ -264,43 +256,4 @@ async fn wait_for_compatibility_level(run: &RunContext) -> bool {
         }
     };
     tokio::time::timeout(MAX_REPORT_GAP, reached).await.is_ok()
-}
-
-async fn read_operations(store: &Store, now: i64) -> Operations {
-    fn unreadable<T>(result: Result<T, StoreError>) -> Result<T, String> {
-        result.map_err(|error| format!("Cannot read this metric: {error}"))
-    }
-    Operations {
-        jobs: unreadable(store.jobs().await),
-        backup: unreadable(read_backup_age(store).await),
-        is_archiving_enabled: unreadable(store.history_settings().await.map(|history| history.enabled)),
-        purge_postponement: unreadable(store.purge_postponement().await),
-        undelivered: unreadable(store.undelivered_counts(now).await),
-        limit_hits: unreadable(store.limit_hits(now).await),
-        pending_agents: unreadable(store.count_undecided_agents().await),
-        invalid_rules: unreadable(read_invalid_rules(store).await),
-    }
-}
-
-async fn read_invalid_rules(store: &Store) -> Result<Vec<String>, StoreError> {
-    let denied = || {
-        StoreError::invalid(
-            "the worker's database account may not read the alert rules yet; see `elpis cluster status` \
-             for the reason"
-                .to_owned(),
-        )
-    };
-    let rules = store.alerting(None).await?.ok_or_else(denied)?.rules.into_iter();
-    let invalid =
-        rules.filter(|rule| !rule.disabled && matches!(rule.template.condition, Condition::Invalid { .. }));
-    Ok(invalid.map(|rule| rule.template.name).collect())
-}
-
-async fn read_backup_age(store: &Store) -> Result<Option<BackupAge>, StoreError> {
-    let settings = store.backup_settings().await?;
-    if settings.destination.is_empty() {
-        return Ok(None);
-    }
-    let (configured, verified) = super::backup::progress(store).await?;
-    Ok(Some(BackupAge { verified, configured, max_age_s: settings.overdue_after_s() }))
 }

@@ -14,6 +14,7 @@ use elpis_monitor::{Status, normalize_name};
 use elpis_panics::inherit_blocking;
 use elpis_store::PurgeOutcome;
 use elpis_store::traps::{EvaluatedTraps, TRAPS_JOB, TrapRow};
+use elpis_tasks::Next;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,7 @@ async fn evaluate_continuously(run: &RunContext) -> JobResult {
     let mut alerts = TrapAlerts::new(Vec::new(), run.store.trap_alerts().await?);
     let (mut delivery, mut names, mut total) = (Delivery::new(run.link.clone()), None, 0);
     let (mut rules_digest, mut has_requests) = (None, run.tasks.cached());
+    let mut task = run.tasks.start("evaluate traps", POLL_INTERVAL).with_step_limit(None);
     // Nothing is evaluated while updates are undelivered, which bounds the outbox.
     delivery.drain(run).await?;
     while started.elapsed() < RUN_DURATION {
@@ -139,7 +141,11 @@ async fn evaluate_continuously(run: &RunContext) -> JobResult {
         }
         total += count;
         if is_caught_up {
-            sleep(POLL_INTERVAL).await;
+            tokio::select! {
+                // Open alerts expire.
+                () = task.wait(Next::interval_if(count > 0 || alerts.has_open())) => {}
+                () = run.pending_traps.notified() => {}
+            }
         }
     }
     Ok(format!("{total} traps evaluated"))

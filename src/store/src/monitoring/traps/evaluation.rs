@@ -4,6 +4,7 @@ use super::list::{decode, select_traps};
 use super::{TrapRow, from_json, json_list, to_json};
 use crate::db::bulk::{Binder, Bulk};
 use crate::db::pool::read;
+use crate::db::revision::{ConfigRevision, select_revision};
 use crate::db::schema_state::until_migrated;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
@@ -16,6 +17,7 @@ use std::collections::HashMap;
 statements! {
     /// A flag marks the pending traps, because nodes do not commit them in the order of their IDs.
     PENDING = concat!(select_traps!(), " WHERE t.pending=1 ORDER BY t.id_trap LIMIT ?");
+    REVISION_AND_PENDING = concat!(select_revision!(), ", (SELECT 1 FROM ttrap WHERE pending=1 LIMIT 1) IS NOT NULL");
     PENDING_BYTES = "SELECT id_trap, variable_bytes FROM ttrap WHERE pending=1 AND id_trap<=? AND variable_bytes<>''";
     MARK_EVALUATED = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', alert INT UNSIGNED PATH '$[1]', \
         severity TINYINT UNSIGNED PATH '$[2]')) v STRAIGHT_JOIN ttrap t ON t.id_trap=v.id \
@@ -137,6 +139,15 @@ fn decode_update((id, created_ms, agent, name, module, status, text): UpdateRow)
 }
 
 impl Store {
+    /// Returns [`Store::config_revision`], and whether traps are pending. A worker polls both, so they share a statement.
+    #[boxed]
+    pub async fn config_revision_and_pending_traps(&self) -> Result<(ConfigRevision, bool), StoreError> {
+        let (audit, tokens, has_traps) = read!(self, "reading the configuration's revision", |c| {
+            Ok(sqlx::query_as::<_, (u64, u64, bool)>(REVISION_AND_PENDING).fetch_one(c).await?)
+        })?;
+        Ok((ConfigRevision((audit, tokens)), has_traps))
+    }
+
     /// Returns the oldest traps whose rules have not been evaluated.
     #[boxed]
     pub async fn pending_traps(&self, limit: u32) -> Result<Vec<TrapRow>, StoreError> {

@@ -51,6 +51,7 @@ pub(super) async fn run(
     findings: &watch::Sender<Findings>,
 ) {
     let (mut alerting, mut refreshed) = (None, None::<Instant>);
+    let mut cache = tasks.cached();
     let mut task = tasks.start("read the recipients of outage notifications", POLL_INTERVAL);
     loop {
         // A node without a lease may be reading an outdated copy of the database.
@@ -72,7 +73,8 @@ pub(super) async fn run(
             // stays in use.
             if let Some(alerting) = &alerting {
                 reads_routing = true;
-                let routing = routing(link, &store, alerting).await?;
+                let read = Box::pin(routing(link, &store, alerting));
+                let (routing, _) = cache.get_while(read, |(_, has_channels)| !has_channels).await?.clone();
                 findings.send_modify(|findings| findings.routing = Some(routing));
             }
             findings.send_modify(|findings| {
@@ -104,7 +106,12 @@ async fn last_stored(link: &NodeClient, store: &Store) -> Result<Option<i64>, St
     Ok(state.filter(|state| state.stored_at > 0).map(|state| boot_s - state.age_s(now)))
 }
 
-async fn routing(link: &NodeClient, store: &Store, alerting: &AlertingConfig) -> Result<Routing, StoreError> {
+/// Returns the routing, and whether any channel exists.
+async fn routing(
+    link: &NodeClient,
+    store: &Store,
+    alerting: &AlertingConfig,
+) -> Result<(Routing, bool), StoreError> {
     let (channels, delivery) = (store.channels().await?, store.delivery_settings().await?);
     let settings = store.general_settings().await?.monitoring;
     let (agent, mut modules) = store.built_in_agent().await?.unwrap_or_else(|| {
@@ -128,5 +135,7 @@ async fn routing(link: &NodeClient, store: &Store, alerting: &AlertingConfig) ->
     };
     let recipients = configuration.recipients(link.cluster_now_ms().div_euclid(1000));
     let sender = if recipients.is_empty() { Settings::default() } else { sender_settings(&delivery) };
-    Ok(Routing { recipients, settings: sender, console: delivery.console_url, time_zone: settings.timezone })
+    let routing =
+        Routing { recipients, settings: sender, console: delivery.console_url, time_zone: settings.timezone };
+    Ok((routing, !channels.is_empty()))
 }
