@@ -20,7 +20,7 @@ mod settings;
 
 pub(crate) use commands::resume;
 pub use commands::{DeleteSchedule, SaveSchedule, SendNow};
-pub(crate) use limit::limit_to_editor;
+pub(crate) use limit::{is_scheduled, limit_to_editor};
 pub use read::{Requester, Run, ScheduleStatus, not_found};
 pub use report_name::portable_report_name;
 

@@ -7,7 +7,7 @@ pub(super) mod items;
 mod status_page;
 
 pub use crate::monitoring::notifications::period::PeriodNotifications;
-pub use command::{DeleteReport, SaveReport};
+pub use command::{DeleteReport, PruneReport, SaveReport};
 pub use inventory::InventoryLines;
 
 use crate::DbRole::Console;

@@ -57,7 +57,7 @@ const BY_ID: &[ById] = &[
     ("maps", Some(GROUP), |id| store::maps::DeleteMap(id).into()),
     (NEWS, None, |id| DeleteRecord::<NewsItem>::new(id.to_string()).into()),
     ("predictions", Some(AGENT), |id| DeleteDerived(Kind::Prediction, ModuleId(id)).into()),
-    ("reports", Some(GROUP), |id| store::reports::DeleteReport(id).into()),
+    ("reports", Some(GROUP), |id| store::reports::PruneReport(id).into()),
     ("saved_graphs", Some(GROUP), |id| store::saved_graphs::DeleteGraph(id).into()),
     ("services", Some(AGENT), |id| DeleteDerived(Kind::Service, ModuleId(id)).into()),
     ("synthetic_modules", Some(AGENT), |id| DeleteDerived(Kind::Synthetic, ModuleId(id)).into()),

@@ -279,6 +279,24 @@ async fn many_groups_are_created_at_once_even_before_their_parent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pruning_refuses_a_report_that_a_schedule_still_sends() {
+    let world = start().await;
+    let empty = json!({ "version": 1, "owner": "team", "prune": true, "groups": [{ "name": "Web" }] });
+    let report = with(&empty, "reports", json!([{ "name": "Shop", "group": "Web" }]));
+    apply(&world, &report).await;
+    let schedules = json!([{ "name": "Weekly", "owner": "admin", "report": "1", "frequency": "weekly",
+        "recipients": "ops@site.example" }]);
+    apply(&world, &with(&report, "report_schedules", schedules.clone())).await;
+
+    let (status, response) = send(&world, &with(&empty, "report_schedules", schedules)).await;
+    assert!(status >= 400 && response.to_string().contains("a schedule still sends"), "{response}");
+    let counts = "SELECT COUNT(*) FROM treport UNION ALL SELECT COUNT(*) FROM treport_schedule";
+    assert_eq!(world.db.rows(counts).await.unwrap(), ["1", "1"]);
+    apply(&world, &empty).await;
+    assert_eq!(world.db.rows(counts).await.unwrap(), ["0", "0"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pruning_deletes_only_what_its_owner_has_dropped() {
     let world = start().await;
     let agents = async || world.db.rows("SELECT name FROM tagent ORDER BY name").await.unwrap();

@@ -59,6 +59,11 @@ impl Limits {
     }
 }
 
+/// Returns whether any user's schedule sends a report.
+pub(crate) async fn is_scheduled(c: &mut MySqlConnection, report: u32) -> Result<bool, sqlx::Error> {
+    Ok(!sqlx::query(LOCK_OF_REPORT).bind(report.to_string()).fetch_all(c).await?.is_empty())
+}
+
 /// Limits the schedules of a report to the groups that the caller may view. Returns whether any of them has lost groups
 /// of its owner, which an event then reports.
 pub(crate) async fn limit_to_editor(

@@ -8,7 +8,7 @@ use crate::db::quota::Quota;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::reporting::dashboards::{Container, Editor, Widget, WidgetChange, has_new_content};
-use crate::reporting::report_schedules::limit_to_editor;
+use crate::reporting::report_schedules::{is_scheduled, limit_to_editor};
 use crate::reporting::widgets::SourceResolver;
 use crate::reporting::widgets::audit::{HasWidgets, audit_change, audit_with_widgets};
 use crate::{Applied, AuditAction, Command, StoreError};
@@ -199,5 +199,29 @@ impl Command for DeleteReport {
         items::replace(c, self.0, &[]).await?;
         sqlx::query(DELETE).bind(self.0).execute(&mut *c).await?;
         Ok(Applied::single((), audit_with_widgets(&report, AuditAction::Deleted)))
+    }
+}
+
+/// Deletes a report that a configuration file no longer declares, unless a schedule still sends it.
+#[derive(Clone, Copy, Debug)]
+pub struct PruneReport(pub u32);
+
+#[async_trait]
+impl Command for PruneReport {
+    type Output = ();
+    const DESCRIPTION: &'static str = DeleteReport::DESCRIPTION;
+
+    fn group_targets(&self) -> GroupTargets {
+        GroupTargets::CheckedByCommand
+    }
+
+    async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
+        let (report, ..) = Box::pin(lock(c, self.0)).await?;
+        if is_scheduled(c, self.0).await? {
+            let name = &report.summary.name;
+            let text = format!("a schedule still sends the report {name:?}; delete that schedule first");
+            return Err(StoreError::Conflict(text).into());
+        }
+        DeleteReport(self.0).apply(c, now).await
     }
 }
