@@ -14,6 +14,7 @@ mod icmp;
 pub mod metrics;
 pub mod plugin;
 pub mod push;
+pub mod secret_names;
 pub mod snmp;
 mod tcp;
 mod udp;

@@ -25,7 +25,7 @@ pub enum UrlSecrets {
     /// All but the scheme, host and port, as in a webhook. The URL may be the gateway of an SMS target.
     Path,
     /// The text is not a URL but a plugin's arguments, of which [passwords and communities](plugin::secrets) are secret.
-    Arguments,
+    Arguments(plugin::secrets::Plugin),
 }
 
 /// The parts of a URL as they were entered.
@@ -146,7 +146,7 @@ impl UrlSecrets {
                 let (prefix, url) = split_target(text);
                 format!("{prefix}{}", only_origin(url))
             }
-            UrlSecrets::Arguments => plugin::secrets::mask(text),
+            UrlSecrets::Arguments(of) => plugin::secrets::mask(of, text),
         }
     }
 
@@ -158,7 +158,7 @@ impl UrlSecrets {
             UrlSecrets::Path => {
                 split(split_target(text).1).rest.trim_start_matches('/').starts_with(OMITTED_TEXT)
             }
-            UrlSecrets::Arguments => plugin::secrets::is_masked(text),
+            UrlSecrets::Arguments(of) => plugin::secrets::is_masked(of, text),
         }
     }
 
@@ -172,7 +172,7 @@ impl UrlSecrets {
                 )
             }
             UrlSecrets::Path if split(split_target(input).1).rest.trim_end() == "/..." => self.mask(input),
-            UrlSecrets::Path | UrlSecrets::Arguments => input.to_owned(),
+            UrlSecrets::Path | UrlSecrets::Arguments(_) => input.to_owned(),
         }
     }
 
@@ -192,8 +192,8 @@ impl UrlSecrets {
                 (url == only_origin(stored)).then(|| format!("{prefix}{stored}"))
             }
             // Any argument may name a host.
-            UrlSecrets::Arguments if input == self.mask(stored) => Some(stored.to_owned()),
-            UrlSecrets::Arguments => return Err(plugin::secrets::ENTER_AGAIN.to_owned()),
+            UrlSecrets::Arguments(_) if input == self.mask(stored) => Some(stored.to_owned()),
+            UrlSecrets::Arguments(_) => return Err(plugin::secrets::ENTER_AGAIN.to_owned()),
         };
         restored.filter(|url| !self.is_masked(url)).ok_or_else(|| ENTER_AGAIN.to_owned())
     }

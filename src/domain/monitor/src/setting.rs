@@ -11,8 +11,11 @@ pub use ambiguity::{ambiguity_warning, definition_warning};
 pub use elpis_text::{FieldError, Invalid};
 pub use module::module_settings;
 
+use crate::Module;
+use crate::plugin::secrets::Plugin;
 use crate::secret_url::UrlSecrets;
 use elpis_i18n::Language;
+use std::any::Any;
 use std::collections::BTreeMap;
 
 /// Requested changes: the value as entered, by setting name.
@@ -103,6 +106,19 @@ pub struct Setting<T: 'static> {
     pub set: fn(&mut T, &str) -> Result<(), String>,
 }
 
+impl<T> Setting<T> {
+    /// Returns the type with which an object's value is masked. A check's plugin decides which arguments are secret;
+    /// `field_type` masks those of all plugins.
+    pub fn type_for(&self, object: &T) -> FieldType {
+        match (self.field_type, (object as &dyn Any).downcast_ref::<Module>()) {
+            (FieldType::Url(UrlSecrets::Arguments(_)), Some(Module { check: Some(check), .. })) => {
+                FieldType::Url(UrlSecrets::Arguments(Plugin::of(check)))
+            }
+            (other, _) => other,
+        }
+    }
+}
+
 /// A change to one setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingChange {
@@ -128,9 +144,12 @@ pub fn apply_changes<T>(
         return Err(format!("unknown setting {name:?}; valid settings are {}", known.join(", ")).into());
     }
     let (mut changed, mut errors) = (Vec::new(), Invalid::default());
+    let inputs: Vec<_> = settings
+        .iter()
+        .filter_map(|one| Some((one, requested.get(one.name)?, one.type_for(target))))
+        .collect();
     // Apply in table order, because a threshold is parsed with the unit that precedes it.
-    for setting in settings {
-        let Some(input) = requested.get(setting.name) else { continue };
+    for (setting, input, type_before) in inputs {
         if !(setting.applies_to)(target) {
             errors.add(setting.name, "this setting does not apply to this type");
             continue;
@@ -141,7 +160,7 @@ pub fn apply_changes<T>(
         if *input == before {
             continue;
         }
-        let result = match setting.field_type {
+        let result = match type_before {
             FieldType::Url(secrets) if *input == secrets.mask(&before) => continue,
             FieldType::Url(secrets) => {
                 secrets.restore(input, &before).and_then(|url| (setting.set)(target, &url))
@@ -158,7 +177,7 @@ pub fn apply_changes<T>(
             let values = if is_hidden {
                 Default::default()
             } else {
-                (setting.field_type.mask(&before), setting.field_type.mask(&after))
+                (type_before.mask(&before), setting.type_for(target).mask(&after))
             };
             changed.push(SettingChange { name: setting.name, values });
         }

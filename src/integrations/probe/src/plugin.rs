@@ -59,9 +59,13 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
             timeout_s: check.timeout_s,
         };
         let exit = execute(job, &request).await?;
-        let PluginValue { value, note, details } =
-            interpret(&exit, job.kind, job.check.parameter("plugin_arguments"))
-                .map_err(|why| Failure::unanswered(FailureKind::Other, why))?;
+        let PluginValue { value, note, details } = interpret(
+            &exit,
+            job.kind,
+            secrets::Plugin::of(job.check),
+            job.check.parameter("plugin_arguments"),
+        )
+        .map_err(|why| Failure::unanswered(FailureKind::Other, why))?;
         let is_down = job.kind.kind() == ValueKind::Boolean && elpis_text::number::parse(&value) == Some(0.0);
         // A Nagios plugin's text is a value even if the plugin reports CRITICAL or UNKNOWN.
         let has_failed = is_down || (exit.format == OutputFormat::Nagios && matches!(exit.code, 2 | 3));
@@ -79,9 +83,14 @@ pub(crate) fn run<'a>(job: &'a ProbeJob<'a>) -> ProbeFuture<'a> {
 
 /// Interprets a plugin's output without the secrets in its arguments. One that is a common word or number must not spoil
 /// values or the names of modules, where a gap would also disclose it.
-fn interpret(exit: &PluginExit, kind: ModuleType, arguments: &str) -> Result<PluginValue, String> {
+fn interpret(
+    exit: &PluginExit,
+    kind: ModuleType,
+    plugin: secrets::Plugin,
+    arguments: &str,
+) -> Result<PluginValue, String> {
     let (words, others): (Vec<String>, Vec<String>) =
-        secrets::values(arguments).into_iter().partition(|secret| secrets::is_common(secret));
+        secrets::values(plugin, arguments).into_iter().partition(|secret| secrets::is_common(secret));
     let (mut common, mut distinctive) = (Secrets::default(), Secrets::default());
     common.extend(words.clone());
     distinctive.extend(others);
@@ -217,7 +226,10 @@ mod tests {
         let labels = |secret: &str, data: &str| {
             let stdout = format!("OK|{data}");
             let exit = PluginExit { format: OutputFormat::Nagios, stdout, ..PluginExit::default() };
-            let metrics = interpret(&exit, kind, &format!("--password {secret}")).unwrap().details.metrics;
+            let metrics = interpret(&exit, kind, secrets::Plugin::Other, &format!("--password {secret}"))
+                .unwrap()
+                .details
+                .metrics;
             metrics.iter().map(|one| format!("{}={}", one.label, one.value)).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(labels("x7Kq9z==", "time_x7Kq9z===1 size=2"), "time_[redacted]=1 size=2");

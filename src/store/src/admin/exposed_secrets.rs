@@ -1,33 +1,55 @@
-//! Tells the operator once which secrets in plugins' arguments, URLs and check names were displayed by versions before 0.5.0.
+//! Tells the operator once which secrets in plugins' arguments, URLs and check names were displayed by versions before 0.5.0,
+//! and removes them from the names.
 //! The `tconfig` token `exposed_secrets_reported` records that this has been done.
 
 use crate::db::columns::{self, module_columns};
-use crate::db::command::{Applied, AuditAction, AuditChange, Command, json_ids};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids};
 use crate::db::encryption::modules::decrypt_modules;
 use crate::db::entity::Entity;
 use crate::db::events;
 use crate::db::pool::read;
 use crate::db::statements::{by_role, statements};
 use crate::db::transaction::TxAbort;
+use crate::monitoring::modules::commands::update_retiring_names;
 use crate::{Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::check::definition::{OMITTED_TEXT, formerly_displayed};
-use elpis_monitor::plugin::secrets;
-use elpis_monitor::secret_url::UrlSecrets;
-use elpis_monitor::{AgentId, GroupId, Module, ModuleId};
+use elpis_monitor::check::secret_names;
+use elpis_monitor::plugin::METRIC_DESCRIPTION;
+use elpis_monitor::plugin::secrets::{self, Plugin};
+use elpis_monitor::{AgentId, Check, GroupId, Module, ModuleId, SettingValues, normalize_name};
+use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// Maximum number of checks that an event names.
 const MAX_NAMES: usize = 10;
+
+/// Expands to a statement that replaces the former names of checks in a column. It covers their performance data too.
+macro_rules! rename_in {
+    ($table:literal, $column:literal) => {
+        concat!(
+            "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (agent INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]', \
+             name TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[2]', \
+             former TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[3]', \
+             masked TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[4]')) v \
+             STRAIGHT_JOIN tagent_module m ON m.id_agent=v.agent AND (m.id_agent_module=v.id OR LOCATE(CONCAT(v.name, ': '), m.name)=1) \
+             STRAIGHT_JOIN ", $table, " t ON t.id_agent_module=m.id_agent_module \
+             SET t.", $column, "=REPLACE(t.", $column, ", v.former, v.masked)"
+        )
+    };
+}
 
 statements! {
     IS_REPORTED = "SELECT value FROM tconfig WHERE token='exposed_secrets_reported'";
     /// Only the first of several consoles inserts a row.
     RECORD = "INSERT IGNORE INTO tconfig (token, value) VALUES ('exposed_secrets_reported', '1')";
-    PLUGIN_AND_WEB_CHECKS = concat!("SELECT ", module_columns!(), " FROM tagent_module m WHERE m.id_agent_module>? \
-        AND m.id_type_module IN (30, 31, 32, 33, 38, 70, 71, 72, 73, 74, 81) AND m.delete_pending=0 \
+    POSSIBLY_EXPOSED = concat!("SELECT ", module_columns!(), " FROM tagent_module m WHERE m.id_agent_module>? \
+        AND (m.id_type_module IN (30, 31, 32, 33, 38, 70, 71, 72, 73, 74, 81) OR m.name LIKE 'plugin%' \
+        OR m.name LIKE '% send %' OR m.name LIKE '%…%') AND m.delete_pending=0 \
         ORDER BY m.id_agent_module LIMIT 1000");
+    RENAME_IN_EVENTS = rename_in!("tevent", "event");
+    RENAME_IN_NOTIFICATIONS = rename_in!("tmessage", "news");
     AGENT_NAMES = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
 }
@@ -43,11 +65,12 @@ impl Store {
         })
     }
 
-    /// Returns the next plugin, web and metrics checks after the one with this ID; none = that was the last.
+    /// Returns the next modules after the one with this ID that may have a secret in their settings or names, or a name that
+    /// a renamed one would get; none = that was the last.
     #[boxed]
-    pub async fn plugin_and_web_checks_after(&self, after: ModuleId) -> Result<Vec<Module>, StoreError> {
+    pub async fn possibly_exposed_after(&self, after: ModuleId) -> Result<Vec<Module>, StoreError> {
         read!(self, "reading plugin and web checks", |c| {
-            let rows = sqlx::query(PLUGIN_AND_WEB_CHECKS).bind(after.0).fetch_all(&mut *c).await?;
+            let rows = sqlx::query(POSSIBLY_EXPOSED).bind(after.0).fetch_all(&mut *c).await?;
             let mut modules = columns::modules(c, rows).await?;
             decrypt_modules(c, modules.iter_mut().collect()).await?;
             Ok(modules)
@@ -55,46 +78,162 @@ impl Store {
     }
 }
 
-/// Raises a warning for each agent that has exposed secrets in its checks, unless that has been done.
+/// Renames the checks whose names show a secret, and raises warnings for each agent that has exposed secrets, unless that has
+/// been done.
 #[derive(Debug, Default)]
 pub struct ReportExposedSecrets {
-    /// The names of the checks, by agent.
-    checks: BTreeMap<AgentId, Vec<String>>,
+    exposed: Vec<Exposed>,
+    /// The normalized names that a renamed check or its performance data must not get.
+    taken: HashSet<(AgentId, String)>,
+}
+
+/// A module whose secret was displayed.
+#[derive(Clone, Debug)]
+struct Exposed {
+    id: ModuleId,
+    agent: AgentId,
+    name: String,
+    remedy: Remedy,
+}
+
+#[derive(Clone, Debug)]
+enum Remedy {
+    /// The secret was only in its settings.
+    None,
+    /// It gets this name.
+    Rename(String),
+    /// Its name may show the secret, but only the operator can tell.
+    Review,
+    /// It has performance data, and is renamed with its check. Without one, it cannot be.
+    Follow,
 }
 
 impl ReportExposedSecrets {
-    /// Adds a check, if its arguments, URL or name contain a secret that was displayed.
+    /// Adds a module from [`Store::possibly_exposed_after`].
     pub fn add(&mut self, module: &Module) {
-        let Some(check) = &module.check else { return };
-        let label = if may_show_secret(&module.name, check.parameter("plugin_arguments")) {
-            format!("module ID {} (rename it too, because its name may show the secret)", module.id)
-        } else if formerly_displayed(check).is_some() {
-            module.name.clone()
-        } else {
-            return;
+        let name = &module.name;
+        if name.contains(OMITTED_TEXT) {
+            let ends = name.match_indices(": ").map(|(end, _)| end).chain([name.len()]);
+            self.taken.extend(ends.map(|end| (module.agent, normalize_name(&name[..end]))));
+        }
+        let remedy = match &module.check {
+            Some(check) => match secret_names::replacement(name, check) {
+                Some(new) => Remedy::Rename(new),
+                None if may_show_secret(name, check) => Remedy::Review,
+                None if formerly_displayed(check).is_some() => Remedy::None,
+                None => return,
+            },
+            None if module.description == METRIC_DESCRIPTION && secret_names::mask(name) != *name => {
+                Remedy::Follow
+            }
+            None => return,
         };
-        self.checks.entry(module.agent).or_default().push(label);
+        self.exposed.push(Exposed { id: module.id, agent: module.agent, name: name.clone(), remedy });
+    }
+
+    /// Returns the checks to rename, each with a name that is unique within its agent.
+    fn renames(&self) -> BTreeMap<ModuleId, (&Exposed, String)> {
+        let (mut taken, mut renames) = (self.taken.clone(), BTreeMap::new());
+        for check in &self.exposed {
+            let Remedy::Rename(name) = &check.remedy else { continue };
+            let mut names = (1..=u32::MAX).map(|number| secret_names::numbered(name, number));
+            let name = names.find(|name| taken.insert((check.agent, normalize_name(name))));
+            renames.extend(name.map(|name| (check.id, (check, name))));
+        }
+        renames
+    }
+
+    /// Returns how the warnings name the modules whose secrets have to be changed, by agent.
+    fn labels(&self, renames: &BTreeMap<ModuleId, (&Exposed, String)>) -> BTreeMap<AgentId, Vec<String>> {
+        let former: HashSet<_> =
+            renames.values().map(|(check, _)| (check.agent, check.name.as_str())).collect();
+        let mut labels = BTreeMap::<AgentId, Vec<String>>::new();
+        for Exposed { id, agent, name, remedy } in &self.exposed {
+            let follows =
+                || name.match_indices(": ").any(|(end, _)| former.contains(&(*agent, &name[..end])));
+            let label = match (remedy, renames.get(id)) {
+                (_, Some((_, new))) => new.clone(),
+                (Remedy::None, _) => name.clone(),
+                (Remedy::Follow, _) if follows() => continue,
+                (Remedy::Follow, _) => {
+                    format!("module ID {id} (delete it too, because its name shows the secret)")
+                }
+                _ => format!("module ID {id} (rename it too, because its name may show the secret)"),
+            };
+            labels.entry(*agent).or_default().push(label);
+        }
+        labels
     }
 }
 
-/// Returns whether a check's name may show a secret. A default name repeats the arguments or the URL that the check had when
-/// it was added, and may end within a secret.
-fn may_show_secret(name: &str, arguments: &str) -> bool {
-    let is_in_url = |word: &str| word.contains('?') && UrlSecrets::Parameters.mask(word) != word;
-    let is_cut = name.ends_with(OMITTED_TEXT) && !secrets::contains_secret(name);
-    (name.starts_with("plugin") && secrets::mask(name) != name)
-        || name.split(' ').any(is_in_url)
-        || secrets::values(arguments).iter().any(|secret| is_cut || name.contains(secret.as_str()))
+/// Returns whether a name that is not replaced may show a secret: one that is a common word, or the start of one.
+fn may_show_secret(name: &str, check: &Check) -> bool {
+    let (plugin, arguments) = (Plugin::of(check), check.parameter("plugin_arguments"));
+    let is_cut = name.ends_with(OMITTED_TEXT) && !secrets::contains_secret(plugin, name);
+    secrets::values(plugin, arguments).iter().any(|secret| is_cut || name.contains(secret.as_str()))
+}
+
+fn list(checks: &[String]) -> (String, String) {
+    let (named, others) = checks.split_at(checks.len().min(MAX_NAMES));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    (named.join(", "), more)
 }
 
 fn warning_text(agent: &str, checks: &[String]) -> String {
-    let (named, others) = checks.split_at(checks.len().min(MAX_NAMES));
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let (named, more) = list(checks);
     format!(
         "Change the passwords or SNMP communities in the arguments or URLs of these checks, because earlier versions \
-         showed them to viewers and wrote them to the audit log. Agent {agent}: {}{more}",
-        named.join(", ")
+         showed them to viewers and wrote them to the audit log. Agent {agent}: {named}{more}"
     )
+}
+
+fn rename_text(agent: &str, checks: &[String]) -> String {
+    let (named, more) = list(checks);
+    format!(
+        "The update renamed these checks, because their names could show a secret. Use the new names in your scripts. \
+         Agent {agent}: {named}{more}"
+    )
+}
+
+/// Renames checks, also in their events and notifications. Returns the audit records, without the former names.
+async fn rename(
+    c: &mut MySqlConnection,
+    renames: &BTreeMap<ModuleId, (&Exposed, String)>,
+    now: i64,
+) -> Result<Vec<AuditChange>, TxAbort> {
+    if renames.is_empty() {
+        return Ok(Vec::new());
+    }
+    let named = |name: &str| SettingValues::from([("name".to_owned(), name.to_owned())]);
+    let update = |(check, new): &(&Exposed, String)| SettingsUpdate {
+        expected: named(&check.name),
+        ..SettingsUpdate::new(check.id, named(new))
+    };
+    let updates: Vec<_> = renames.values().map(update).collect();
+    // A name whose secret is recognized without the check is replaced on every agent.
+    let is_retired = |name: &str| secret_names::mask(name) != name;
+    let mut affected = Box::pin(update_retiring_names(c, &updates, now, is_retired)).await?;
+    let rows = |encode: fn(&str) -> String| {
+        let row = |(check, new): &(&Exposed, String)| {
+            json!([check.agent.0, check.id.0, new, encode(&check.name), encode(new)])
+        };
+        Value::from_iter(renames.values().map(row)).to_string()
+    };
+    let (plain, quoted) = (rows(str::to_owned), rows(within_json));
+    sqlx::query(RENAME_IN_EVENTS).bind(plain).execute(&mut *c).await?;
+    sqlx::query(RENAME_IN_NOTIFICATIONS).bind(quoted).execute(&mut *c).await?;
+    for change in &mut affected {
+        change.name = renames.get(&ModuleId(change.id)).map(|(_, new)| new.clone()).unwrap_or_default();
+        change.changes = vec![("name".to_owned(), String::new(), String::new())];
+        change.values.clear();
+    }
+    Ok(affected)
+}
+
+/// Returns a text as it appears within a JSON string.
+fn within_json(text: &str) -> String {
+    let quoted = Value::from(text).to_string();
+    quoted[1..quoted.len() - 1].to_owned()
 }
 
 #[async_trait]
@@ -103,43 +242,91 @@ impl Command for ReportExposedSecrets {
     const DESCRIPTION: &'static str = "reporting exposed secrets";
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
-        if sqlx::query(RECORD).execute(&mut *c).await?.rows_affected() == 0 || self.checks.is_empty() {
+        if sqlx::query(RECORD).execute(&mut *c).await?.rows_affected() == 0 || self.exposed.is_empty() {
             return Ok(Applied { output: (), affected: Vec::new() });
         }
-        let ids = json_ids(self.checks.keys().map(|agent| agent.0));
+        let renames = self.renames();
+        let mut affected = rename(c, &renames, now).await?;
+        let (labels, mut renamed) = (self.labels(&renames), BTreeMap::<AgentId, Vec<String>>::new());
+        for change in &affected {
+            let Some((check, new)) = renames.get(&ModuleId(change.id)) else { continue };
+            // The summary says which rules and reports have followed, and which could not.
+            let label =
+                if change.summary.is_empty() { new.clone() } else { format!("{new} ({})", change.summary) };
+            renamed.entry(check.agent).or_default().push(label);
+        }
+        let ids = json_ids(labels.keys().map(|agent| agent.0));
         let agents: Vec<(u32, String)> = sqlx::query_as(AGENT_NAMES).bind(ids).fetch_all(&mut *c).await?;
-        let warning = |(id, name): &(u32, String)| {
-            Some(events::warning(GroupId(0), warning_text(name, self.checks.get(&AgentId(*id))?), now))
-        };
-        let warnings: Vec<_> = agents.iter().filter_map(warning).collect();
+        let mut warnings = Vec::new();
+        for (id, name) in &agents {
+            let change = labels.get(&AgentId(*id)).map(|checks| warning_text(name, checks));
+            let texts =
+                change.into_iter().chain(renamed.get(&AgentId(*id)).map(|checks| rename_text(name, checks)));
+            warnings.extend(texts.map(|text| events::warning(GroupId(0), text, now)));
+        }
         events::insert(c, &warnings).await?;
-        Ok(Applied::single((), AuditChange::new(AuditAction::Run, "job", 0, "search for exposed secrets")))
+        affected.push(AuditChange::new(AuditAction::Run, "job", 0, "search for exposed secrets"));
+        Ok(Applied { output: (), affected })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use elpis_monitor::ModuleType;
     use elpis_monitor::check::definition::parse;
+
+    fn labels(modules: Vec<Module>) -> Vec<String> {
+        let mut report = ReportExposedSecrets::default();
+        for (module, id) in modules.into_iter().zip(1..) {
+            report.add(&Module { id: ModuleId(id), ..module });
+        }
+        report.labels(&report.renames()).into_values().flatten().collect()
+    }
 
     #[test]
     fn reports_exposed_secrets_without_repeating_them() {
         for (line, name, expected) in [
             ("plugin a --token hush", "Queue", "Queue"),
+            ("plugin a --token hush", "Queue hush", "module ID"),
             ("plugin a --token hush", "plugin a --token …", "plugin a --token …"),
-            ("plugin a --token hush", "plugin a --token hush", "module ID"),
+            ("plugin a --token hush", "plugin a --token hush", "plugin a --token …"),
             ("plugin a -p hush -u kim", "plugin a -p hu…", "module ID"),
-            ("plugin a", "plugin a --token hush", "module ID"),
+            ("plugin a", "plugin a --token hush", "plugin a --token …"),
             ("plugin a -p 25", "plugin a -p 25", ""),
             ("http https://a/?u=kim&p=hush", "Influx", "Influx"),
-            ("http https://a/", "https://a/?u=kim&p=hush response time", "module ID"),
+            (
+                "http https://a/",
+                "https://a/?u=kim&p=hush response time",
+                "https://a/?u=kim&p=… response time",
+            ),
             ("http https://a/?key=hush", "https://a/?key=…", ""),
         ] {
-            let mut report = ReportExposedSecrets::default();
-            report.add(&parse(line, Some(name), 0).unwrap());
-            let label: String = report.checks.into_values().flatten().collect();
+            let label = labels(vec![parse(line, Some(name), 0).unwrap()]).concat();
             assert!(label.starts_with(expected) && !label.contains("hu"), "{name}: {label}");
             assert_eq!(label.is_empty(), expected.is_empty(), "{name}");
         }
+    }
+
+    #[test]
+    fn new_names_are_unique_and_performance_data_without_a_check_is_listed() {
+        let check = |line: &str| parse(line, Some(line), 0).unwrap();
+        let metric = |name: &str| Module {
+            description: METRIC_DESCRIPTION.to_owned(),
+            ..Module::with_defaults(AgentId(0), name, ModuleType::GENERIC_DATA)
+        };
+        let modules = vec![
+            check("plugin check_nt -s one"),
+            check("plugin check_nt -s two"),
+            metric("plugin check_nt -s one: uptime"),
+            metric("plugin check_nt -s three: uptime"),
+            metric("plugin check_nt -s …: uptime"),
+        ];
+        let expected = [
+            "plugin check_nt -s … (2)",
+            "plugin check_nt -s … (3)",
+            "module ID 4 (delete it too, because its name shows the secret)",
+        ];
+        assert_eq!(labels(modules), expected);
     }
 }

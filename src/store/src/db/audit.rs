@@ -353,7 +353,9 @@ pub(crate) async fn detail(c: &mut MySqlConnection, id: u64) -> Result<Vec<Audit
     let detail: Option<String> = sqlx::query_scalar(DETAILS).bind(id).fetch_optional(&mut *c).await?;
     let detail = detail.ok_or_else(|| StoreError::NotFound(format!("audit log entry {id}")))?;
     let mut affected: Vec<AuditChange> = crate::db::json::parse_or_log(&detail, "taudit.detail", id);
-    arguments::mask_settings(&mut affected);
+    let objects: Vec<&AuditChange> = affected.iter().collect();
+    let plugins = arguments::Plugins::read(c, &objects).await?;
+    arguments::mask_settings(&mut affected, &plugins);
     Ok(affected)
 }
 

@@ -65,6 +65,7 @@ use crate::db::audit;
 use crate::db::transaction::TxAbort;
 use async_trait::async_trait;
 use elpis_monitor::SettingValues;
+use elpis_monitor::plugin::secrets::Plugin;
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::setting::{Setting, SettingChange};
 use serde::{Deserialize, Serialize};
@@ -273,8 +274,9 @@ pub fn ensure_unchanged<T>(
     stored: &T,
 ) -> Result<(), StoreError> {
     for (setting, expected) in settings.iter().filter_map(|one| Some((one, expected.get(one.name)?))) {
-        let value = audit::values::displayed(setting.field_type, &(setting.get)(stored));
-        if value != setting.field_type.mask(expected) {
+        let field_type = setting.type_for(stored);
+        let value = audit::values::displayed(field_type, &(setting.get)(stored));
+        if value != field_type.mask(expected) {
             return Err(concurrent_change(subject, setting.name, &value));
         }
     }
@@ -300,7 +302,7 @@ pub(crate) fn json_ids(ids: impl Iterator<Item = u32>) -> String {
 pub(crate) fn is_restorable((name, before, after): &(String, String, String)) -> bool {
     let is_masked = match name.as_str() {
         "url" => UrlSecrets::Parameters.is_masked(before),
-        audit::arguments::SETTING => UrlSecrets::Arguments.is_masked(before),
+        audit::arguments::SETTING => UrlSecrets::Arguments(Plugin::Other).is_masked(before),
         _ => false,
     };
     before != after && !is_masked

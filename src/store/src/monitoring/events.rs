@@ -306,7 +306,8 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
         status: r.take()?,
         utimestamp: r.take()?,
         ack_utimestamp: r.take()?,
-        text: r.take()?,
+        // Archived events, and those of deleted checks, may have a name from an earlier release.
+        text: elpis_monitor::check::secret_names::mask_quoted(&r.take::<String>()?),
         data: r.take()?,
         module_status: r.status()?,
         notes: Vec::new(),

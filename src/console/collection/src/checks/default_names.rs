@@ -3,6 +3,7 @@
 
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::definition::{self, OMITTED_TEXT};
+use elpis_monitor::check::secret_names::{self, numbered, split_number};
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{Module, normalize_name};
 use elpis_store::ScopedStore;
@@ -39,28 +40,52 @@ pub struct DefaultNames {
     numbers: HashMap<(String, String, String), u32>,
     /// The highest number given out for each agent name and normalized default name.
     highest: HashMap<(String, String), u32>,
-}
-
-fn numbered(name: &str, number: u32) -> String {
-    if number == 1 { name.to_owned() } else { format!("{name} ({number})") }
-}
-
-/// The inverse of [`numbered`].
-fn split_number(name: &str) -> (&str, u32) {
-    let split = name.strip_suffix(')').and_then(|rest| rest.rsplit_once(" ("));
-    split.and_then(|(name, number)| Some((name, number.parse().ok()?))).unwrap_or((name, 1))
+    /// The checks whose names omit something, by agent name.
+    masked: HashMap<String, Vec<Module>>,
 }
 
 impl DefaultNames {
     pub fn new(stored: &StoredChecks) -> DefaultNames {
         let (mut with_text, mut numbers) = (HashSet::new(), HashMap::new());
+        let mut masked = HashMap::<String, Vec<Module>>::new();
         for ((agent, name), module) in stored {
             let Some(text) = omitted_text(module) else { continue };
+            if name.contains(OMITTED_TEXT) {
+                masked.entry(agent.clone()).or_default().push(module.clone());
+            }
             let (default, number) = split_number(name);
             numbers.insert((agent.clone(), default.to_owned(), text), number);
             with_text.insert((agent.clone(), name.clone()));
         }
-        DefaultNames { stored: stored.keys().cloned().collect(), with_text, numbers, highest: HashMap::new() }
+        DefaultNames {
+            stored: stored.keys().cloned().collect(),
+            with_text,
+            numbers,
+            highest: HashMap::new(),
+            masked,
+        }
+    }
+
+    /// Returns the current name of a module that the update has renamed because `name` showed its secret. An earlier export
+    /// has that name, and applying it must not add the module again.
+    pub fn current_name(&self, agent: &str, name: String) -> String {
+        let Some(checks) = self.masked.get(agent) else { return name };
+        let renamed = |former: &str| {
+            let was_named = |module: &&Module| {
+                let Some(check) = &module.check else { return false };
+                let has_secret = secret_names::is_released_default(former, check)
+                    || omitted_text(module).is_some_and(|text| former.contains(&text));
+                has_secret
+                    && secret_names::replacement(former, check)
+                        .is_some_and(|new| new == split_number(&module.name).0)
+            };
+            let is_stored = self.stored.contains(&(agent.to_owned(), normalize_name(former)));
+            checks.iter().find(was_named).filter(|_| !is_stored).map(|module| module.name.clone())
+        };
+        let of_metric = || {
+            name.rsplit_once(": ").and_then(|(check, label)| Some(format!("{}: {label}", renamed(check)?)))
+        };
+        renamed(&name).or_else(of_metric).unwrap_or(name)
     }
 
     /// Gives an unnamed check with the definition `line` the name that it got from an earlier release, if the agent has a
@@ -120,6 +145,15 @@ mod tests {
             (("web".to_owned(), name.to_owned()), module)
         });
         let mut names = DefaultNames::new(&stored.into());
+        for (name, current) in [
+            ("plugin a --token b", "plugin a --token …"),
+            ("plugin a --token b: size", "plugin a --token …: size"),
+            ("tcp h:1 send b", "tcp h:1 send … (2)"),
+            ("plugin a --token c", "plugin a --token c"),
+            ("plugin a --token old", "plugin a --token old"),
+        ] {
+            assert_eq!(names.current_name("web", name.to_owned()), current);
+        }
         for (agent, definition, expected) in [
             ("web", "tcp h:1 send b", "tcp h:1 send … (2)"),
             ("web", "tcp h:1 send a", "tcp h:1 send …"),

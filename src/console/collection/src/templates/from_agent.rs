@@ -112,7 +112,7 @@ fn check_item(module: &Module, own_hosts: &BTreeSet<&str>) -> Result<Item, Strin
             || V3_PARAMETERS.contains(&name)
     };
     for setting in module_settings().iter().filter(|one| (one.applies_to)(&module) && !is_omitted(one.name)) {
-        let (value, field_type) = ((setting.get)(&module), setting.field_type);
+        let (value, field_type) = ((setting.get)(&module), setting.type_for(&module));
         if field_type == FieldType::Secret && !value.is_empty() {
             item.entries.push((setting.name, format!("{{{{{}}}}}", setting.name)));
             item.variables.push(setting.name);

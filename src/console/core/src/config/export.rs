@@ -57,7 +57,7 @@ impl Exporter {
             if text == (setting.get)(defaults) {
                 continue;
             }
-            let value = export_value(path, setting, &text);
+            let value = export_value(path, setting, object, &text);
             match (setting.set)(&mut rebuilt, &text) {
                 // The reason could quote a secret.
                 Err(why) if !value.is_object() => self.omit(path, &format!("{}: {why}", setting.name)),
@@ -71,7 +71,7 @@ impl Exporter {
     pub fn all_settings<T>(path: &[&str], table: &'static [Setting<T>], object: &T) -> Object {
         let entry = |setting: &Setting<T>| {
             let text = Some((setting.get)(object)).filter(|text| !text.is_empty())?;
-            Some((current_name(setting.name).to_owned(), export_value(path, setting, &text)))
+            Some((current_name(setting.name).to_owned(), export_value(path, setting, object, &text)))
         };
         table.iter().filter(|setting| (setting.applies_to)(object)).filter_map(entry).collect()
     }
@@ -85,9 +85,9 @@ impl Exporter {
 }
 
 /// Returns a setting's value as JSON of the matching type, or as a reference.
-fn export_value<T>(path: &[&str], setting: &Setting<T>, text: &str) -> Value {
+fn export_value<T>(path: &[&str], setting: &Setting<T>, object: &T, text: &str) -> Value {
     if let Some(reference) =
-        secret::reference_for(setting, text, &[path, &[current_name(setting.name)]].concat())
+        secret::reference_for(setting.type_for(object), text, &[path, &[current_name(setting.name)]].concat())
     {
         return reference;
     }

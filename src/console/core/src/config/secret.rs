@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use elpis_api::config::SecretReference;
 use elpis_monitor::secret_url::UrlSecrets;
-use elpis_monitor::setting::{FieldType, Setting};
+use elpis_monitor::setting::FieldType;
 use elpis_store::secrets::redact_stored_target;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
@@ -20,11 +20,11 @@ pub(super) fn accepts_reference(field_type: FieldType) -> bool {
 }
 
 /// Returns a reference if the setting's value is or may contain a secret.
-pub(super) fn reference_for<T>(setting: &Setting<T>, value: &str, path: &[&str]) -> Option<Value> {
-    if setting.field_type.hides(value) {
+pub(super) fn reference_for(field_type: FieldType, value: &str, path: &[&str]) -> Option<Value> {
+    if field_type.hides(value) {
         return Some(reference(path, None));
     }
-    let hint = match setting.field_type {
+    let hint = match field_type {
         // A channel's target may also be a command, with a key among its arguments.
         FieldType::Url(UrlSecrets::Path) => redact_stored_target(value),
         other => other.mask(value),

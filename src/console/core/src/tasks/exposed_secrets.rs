@@ -1,4 +1,5 @@
-//! Reports the secrets in checks that earlier versions displayed, once no running node displays them any more.
+//! Reports the secrets in checks that earlier versions displayed and removes them from the names, once no
+//! running node displays them any more.
 
 use super::compatibility::execute_as_cluster;
 use super::missing_data_rule::is_updated;
@@ -30,7 +31,7 @@ async fn run_once(app: &App, db: &SystemDb) -> Result<Next, ApiError> {
     }
     let (mut report, mut after) = (ReportExposedSecrets::default(), ModuleId(0));
     loop {
-        let checks = db.store.plugin_and_web_checks_after(after).await?;
+        let checks = db.store.possibly_exposed_after(after).await?;
         let Some(last) = checks.last() else { break };
         after = last.id;
         checks.iter().for_each(|check| report.add(check));

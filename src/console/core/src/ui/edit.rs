@@ -40,7 +40,7 @@ pub fn settings_form<T>(
             @for setting in settings.iter().filter(|one| (one.applies_to)(object) && basic.contains(&one.name) == is_basic) {
                 @let current = (setting.get)(object);
                 @let is_reference = setting.name == "community" && is_only_references(&current);
-                (form.setting_with(setting, &current, |field| match (setting.name, &unit) {
+                (form.setting_of(setting, object, |field| match (setting.name, &unit) {
                     ("warning" | "critical", Some(unit)) => field.threshold(unit),
                     _ if is_reference => field.text(),
                     _ => setting_input(setting, field),

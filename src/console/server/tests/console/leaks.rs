@@ -114,13 +114,12 @@ async fn a_password_in_plugin_arguments_is_masked_and_reported_once_after_an_upd
     let file = json!({"version": 1, "agents": [{"name": "db", "checks": ["plugin check_tcp -H 127.0.0.1"]}]});
     api(&world, "POST", "/api/v1/config", file).await;
     let store = world.db.store().await.unwrap();
-    let stored =
-        async || store.plugin_and_web_checks_after(elpis_monitor::ModuleId(0)).await.unwrap().remove(0);
+    let stored = async || store.possibly_exposed_after(elpis_monitor::ModuleId(0)).await.unwrap().remove(0);
     let id = stored().await.id;
     let (page, module) = (format!("/modules/{id}"), format!("/api/v1/modules/{id}"));
-    api(&world, "PATCH", &module, json!({"plugin_arguments": "-s db -u kim -p hush -q Connections"})).await;
+    api(&world, "PATCH", &module, json!({"plugin_arguments": "-H db -s hush -q QUIT"})).await;
     let shown = api(&world, "GET", &module, Value::Null).await["settings"]["plugin_arguments"].clone();
-    assert_eq!(shown, "-s db -u kim -p … -q Connections");
+    assert_eq!(shown, "-H db -s … -q QUIT");
     api(&world, "PATCH", &module, json!({"plugin_arguments": shown, "timeout": 7})).await;
     assert!(stored().await.check.unwrap().parameter("plugin_arguments").contains("hush"));
     let audit = world.db.rows("SELECT CONCAT(summary, detail) FROM taudit").await.unwrap().concat();
@@ -158,6 +157,93 @@ async fn a_password_in_plugin_arguments_is_masked_and_reported_once_after_an_upd
         warnings.len() == 1 && warnings[0].ends_with("Agent db: plugin check_tcp -H 127.0.0.1"),
         "{warnings:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_plugin_decides_which_arguments_are_secret() {
+    let (world, mut admin, mut viewer) = start().await;
+    let add = async |line: &str| {
+        let id =
+            api(&world, "POST", "/api/v1/checks", json!({"check": line, "agent": "db"})).await["id"].clone();
+        (format!("/modules/{id}"), format!("/api/v1/modules/{id}"))
+    };
+    let file = json!({"version": 1, "agents": [{"name": "db", "address": "127.0.0.1"}]});
+    api(&world, "POST", "/api/v1/config", file).await;
+    let (page, module) = add("plugin check_nt -H 127.0.0.1 -s hush").await;
+    let paths = [&page, &module, "/api/v1/checks", "/api/v1/config", "/api/v1/events"];
+    assert_absent(&mut viewer, "hush", &paths).await;
+    assert_absent(&mut admin, "hush", &[&format!("{page}/settings"), "/api/v1/audit"]).await;
+    // To check_http, -s is no secret.
+    let (status, text) =
+        socket_request(&world.api_socket(), "PATCH", &module, r#"{"plugin":"check_http"}"#).await;
+    assert!(status == 400 && text.contains("with their secret again"), "{status} {text}");
+
+    let (page, module) = add("plugin check_http -H 127.0.0.1 -p 8080").await;
+    api(&world, "PATCH", &module, json!({"plugin_arguments": "-H 127.0.0.1 -s Welcome"})).await;
+    for path in [&format!("{page}/settings"), &module, "/api/v1/config", "/api/v1/audit"] {
+        assert!(admin.get(path).await.text.contains("127.0.0.1 -s Welcome"), "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_renames_checks_whose_names_show_a_secret() {
+    let (world, mut admin, mut viewer) = start().await;
+    let lines =
+        ["plugin check_nt -s hush-1", r#"plugin check_nt -s "hush 2""#, "tcp 127.0.0.1:1 send hush-3"];
+    let checks = lines.map(|line| json!({"name": line, "check": line}));
+    let file = json!({"version": 1, "agents": [{"name": "db", "address": "127.0.0.1", "checks": checks}]});
+    api(&world, "POST", "/api/v1/config", file.clone()).await;
+    let rule = json!({"modules": lines[0], "notify": "Kim"});
+    api(&world, "PUT", "/api/v1/alerts/channels/Kim", json!({"to": "kim@site.example"})).await;
+    api(&world, "PUT", "/api/v1/alerts/rules/Windows", rule).await;
+    for sql in [
+        "INSERT INTO tagent_module (id_agent, position, id_type_module, id_module, name, description) \
+         SELECT id_agent, 9, 1, 1, CONCAT(name, ': uptime'), 'Performance data of a plugin' FROM tagent_module WHERE name LIKE '%hush-1'",
+        "INSERT INTO tevent (id_agent, id_agent_module, id_group, utimestamp, event_type, event) \
+         SELECT id_agent, id_agent_module, 0, UNIX_TIMESTAMP(), 'going_up_critical', CONCAT('Module ', QUOTE(name), ' is going to CRITICAL') \
+         FROM tagent_module",
+        "INSERT INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, state, queued_ms, due_ms, \
+         news) SELECT id_agent_module, id_agent, 1, 1, 'fired', 1, 'sent', UNIX_TIMESTAMP()*1000, 0, JSON_OBJECT('agent', 'db', 'module', name) \
+         FROM tagent_module",
+    ] {
+        world.db.execute(sql).await.unwrap();
+    }
+
+    for node in world.status.lock().unwrap()["nodes"].as_array_mut().unwrap() {
+        node["program"] = json!("0.5.0");
+    }
+    world.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
+    // The task looks again after a change.
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Web"}]})).await;
+    let warning = "SELECT COUNT(*) FROM tevent WHERE event LIKE 'The update renamed%Windows%'";
+    crate::report_schedules::wait_for_rows(&world, warning, "1").await;
+
+    let names = "SELECT name FROM tagent_module ORDER BY id_agent_module";
+    let renamed = [
+        "plugin check_nt -s …",
+        "plugin check_nt -s … (2)",
+        "tcp 127.0.0.1:1 send …",
+        "plugin check_nt -s …: uptime",
+    ];
+    assert_eq!(world.db.rows(names).await.unwrap(), renamed);
+    let selected = world.db.rows("SELECT modules FROM talert_templates WHERE name='Windows'").await.unwrap();
+    assert_eq!(selected, [r#"exact:"plugin check_nt -s …" on "db""#]);
+    let mut columns = world.db.columns_containing("hush").await.unwrap();
+    columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
+    assert_eq!(columns, [""; 0]);
+    let recorded =
+        world.db.rows("SELECT detail FROM taudit WHERE operation='update secrets'").await.unwrap().concat();
+    assert!(recorded.contains(renamed[0]) && !recorded.contains("hush"), "{recorded}");
+
+    let deleted = "INSERT INTO tevent (id_group, utimestamp, event_type, event) \
+        VALUES (0, UNIX_TIMESTAMP(), 'going_up_critical', 'Module ''plugin check_nt -s hush-4'' is going to CRITICAL')";
+    world.db.execute(deleted).await.unwrap();
+    let paths = ["/modules", "/events", "/api/v1/events", "/api/v1/config", "/api/v1/alerts/notifications"];
+    assert_absent(&mut viewer, "hush", &paths).await;
+    assert!(admin.get("/api/v1/events").await.text.contains("'plugin check_nt -s …' is going"));
+
+    // The file from before the update still means the same checks.
+    assert_eq!(api(&world, "POST", "/api/v1/config", file).await["objects"], json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

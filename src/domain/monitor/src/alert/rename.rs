@@ -17,6 +17,8 @@ pub struct Rename {
     pub from: String,
     /// The new alias or name.
     pub to: String,
+    /// Whether the previous name shows a secret and no module keeps it, so that no entry may keep it either.
+    pub is_retired: bool,
 }
 
 impl Rename {
@@ -139,7 +141,10 @@ impl Rewriter<'_> {
     /// Returns what replaces an outdated entry; `None` = the entry also stands for other objects.
     fn replacement(&self, entry: &Entry<'_>, rename: &Rename) -> Option<String> {
         if rename.is_module && entry.agent.is_none() {
-            return self.is_renamed_everywhere(rename).then(|| entry_for(&rename.to));
+            if self.is_renamed_everywhere(rename) {
+                return Some(entry_for(&rename.to));
+            }
+            return self.own_entry(rename, true).filter(|_| rename.is_retired);
         }
         let is_shared = !rename.is_module && matches_any(entry.text, &self.selected);
         if is_shared { None } else { self.own_entry(rename, entry.is_quoted()) }
@@ -193,7 +198,13 @@ mod tests {
     fn a_module_is_followed_only_on_its_agent_and_back() {
         let all = agents(["x", "y", "z"]);
         let rename = |from: &str, to: &str| {
-            [Rename { agent: all[0].clone(), is_module: true, from: from.into(), to: to.into() }]
+            [Rename {
+                agent: all[0].clone(),
+                is_module: true,
+                from: from.into(),
+                to: to.into(),
+                is_retired: false,
+            }]
         };
         for (agents, modules, to, expected) in [
             ("x", "Ping, Port", "Till", "Ping, Till"),
@@ -230,6 +241,7 @@ mod tests {
             let changed = all.iter().zip(before).filter(|(agent, from)| agent.alias != *from);
             let renames: Vec<Rename> = changed
                 .map(|(agent, from)| Rename {
+                    is_retired: false,
                     agent: agent.clone(),
                     is_module: false,
                     from: from.into(),

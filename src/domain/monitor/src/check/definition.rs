@@ -5,7 +5,7 @@
 //! Text with spaces must be quoted, and `\"` is a literal quote.
 
 use super::{CHECK_TYPES, CheckType, http};
-use crate::plugin::secrets::contains_secret;
+use crate::plugin::secrets::{Plugin, contains_secret};
 use crate::setting::{Invalid, apply_changes, module_settings};
 use crate::{AgentId, Check, Module, ModuleType, SettingValues};
 use std::net::{IpAddr, Ipv6Addr};
@@ -117,7 +117,7 @@ pub fn released_name(text: &str) -> Option<String> {
 /// Returns a check's arguments or URL as versions before 0.5.0 displayed them, if that included a secret.
 pub fn formerly_displayed(check: &Check) -> Option<String> {
     let arguments = check.parameter("plugin_arguments");
-    if contains_secret(arguments) {
+    if contains_secret(Plugin::of(check), arguments) {
         return Some(arguments.to_owned());
     }
     let url = http::url_in_name(check, true);

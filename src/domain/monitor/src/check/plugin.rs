@@ -5,7 +5,8 @@ use super::confirmation::CONFIRM;
 use super::definition::{Definition, apply_arguments, invalid};
 use super::{CheckType, Variant};
 use crate::format::ellipsize;
-use crate::plugin::{arguments, secrets, validate_name};
+use crate::plugin::secrets::{self, Plugin};
+use crate::plugin::{arguments, validate_name};
 use crate::secret_url::UrlSecrets;
 use crate::setting::{FieldType, Invalid, Setting, parse_line};
 use crate::{Agent, Check, Module, Status, Threshold, ValueKind, effective_interval, threshold};
@@ -55,13 +56,13 @@ static ARGUMENTS: Setting<Module> = parameter!(
     "Arguments",
     "Arguments for the plugin, with quotes around text that contains spaces. Macros such as _address_ are replaced. \
      Do not enter secrets here",
-    FieldType::Url(UrlSecrets::Arguments),
+    FieldType::Url(UrlSecrets::Arguments(Plugin::Unnamed)),
     parse_arguments
 );
 
 fn parse_arguments(input: &str) -> Result<String, String> {
     let words = arguments::split(input)?;
-    if secrets::is_masked(input) {
+    if secrets::is_masked(Plugin::Other, input) {
         return Err(secrets::ENTER_AGAIN.to_owned());
     }
     Ok(arguments::join(&Vec::from_iter(words.iter().map(String::as_str))))
@@ -101,6 +102,10 @@ fn refers_to_secret(text: &str) -> bool {
     references.any(|(name, _)| !name.ends_with(":user"))
 }
 
+pub(super) fn default_name(keyword: &str, plugin: &str, arguments: &str) -> String {
+    ellipsize(format!("{keyword} {plugin} {arguments}").trim(), MAX_NAME_CHARS)
+}
+
 fn parse(definition: &Definition<'_>) -> Result<Module, Invalid> {
     let words = definition.arguments;
     let starts_settings = |pair: &[&str]| {
@@ -118,9 +123,9 @@ fn parse(definition: &Definition<'_>) -> Result<Module, Invalid> {
         );
     }
     let joined = arguments::join(words);
-    let shown = if definition.has_released_name { joined.clone() } else { secrets::mask(&joined) };
-    let name =
-        ellipsize(format!("{} {} {shown}", definition.keyword, definition.target).trim(), MAX_NAME_CHARS);
+    let masked = secrets::mask(Plugin::named(definition.target), &joined);
+    let shown = if definition.has_released_name { &joined } else { &masked };
+    let name = default_name(definition.keyword, definition.target, shown);
     let mut module = definition.module(&name, Check { target: "auto".to_owned(), ..Check::default() });
     if definition.module_type.kind() == ValueKind::Boolean {
         // A Nagios plugin's warning is -1.
@@ -167,7 +172,9 @@ pub(super) fn apply_settings(
 fn other_hosts(check: &Check) -> Vec<String> {
     match check.parameter("plugin_arguments") {
         "" => Vec::new(),
-        text => vec![format!("any host in the plugin's arguments ({})", secrets::mask(text))],
+        text => {
+            vec![format!("any host in the plugin's arguments ({})", secrets::mask(Plugin::of(check), text))]
+        }
     }
 }
 
@@ -176,7 +183,16 @@ fn other_hosts(check: &Check) -> Vec<String> {
 pub fn redirects_argument_secret(before: &Check, after: &Check) -> bool {
     let is_changed = |name: &str| before.parameter(name) != after.parameter(name);
     (before.target != after.target || is_changed("plugin") || is_changed("plugin_input"))
-        && secrets::contains_secret(after.parameter("plugin_arguments"))
+        && [before, after]
+            .iter()
+            .any(|one| secrets::contains_secret(Plugin::of(one), after.parameter("plugin_arguments")))
+}
+
+/// Returns whether a changed check shows an argument that was masked, because it is no secret for the new plugin.
+pub fn reveals_argument_secret(before: &Check, after: &Check) -> bool {
+    let values = |check| secrets::values(Plugin::of(check), after.parameter("plugin_arguments"));
+    let masked = values(after);
+    values(before).iter().any(|secret| !masked.contains(secret))
 }
 
 /// Adds the macros that describe the agent and the module to a plugin check that is about to run. They travel as

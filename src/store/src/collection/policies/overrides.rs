@@ -69,8 +69,11 @@ fn is_confidential(name: &str, value: &str) -> bool {
 }
 
 /// Such a value is not exported. It can be imported, because the exports of earlier releases contain it.
-fn has_url_secret(name: &str, value: &str) -> bool {
-    module_settings().iter().any(|setting| setting.name == name && setting.field_type.mask(value) != value)
+fn has_url_secret(module: Option<&Module>, name: &str, value: &str) -> bool {
+    let mut named = module_settings().iter().filter(|setting| setting.name == name);
+    named.any(|setting| {
+        module.map_or(setting.field_type, |module| setting.type_for(module)).mask(value) != value
+    })
 }
 
 async fn read_overrides(
@@ -104,7 +107,7 @@ async fn read_overrides(
         values.retain(|name, _| item.overridden.contains(name));
         let (withheld, settings): (Values, Values) = values
             .into_iter()
-            .partition(|(name, value)| is_confidential(name, value) || has_url_secret(name, value));
+            .partition(|(name, value)| is_confidential(name, value) || has_url_secret(module, name, value));
         let is_deleted = item.state == ItemState::Deleted;
         let changes = CheckOverride { agent: agent.name.clone(), check: item.name, settings, is_deleted };
         exported.push(ExportedOverride {

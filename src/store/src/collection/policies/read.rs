@@ -163,11 +163,14 @@ pub struct PolicyManaged {
 
 fn setting_origins(module: &Module, item: &Item) -> Vec<SettingOrigin> {
     let (managed, mut origins) = (item.policy_values(module), Vec::new());
+    let plugin = module.check.as_ref().map(|check| check.parameter("plugin"));
+    let has_other_plugin = managed.get("plugin").map(String::as_str) != plugin;
     for setting in module_settings() {
         let Some(policy_value) = managed.get(setting.name) else { continue };
         let overridden = (setting.get)(module) != *policy_value;
         if overridden || item.applied.contains_key(setting.name) {
-            let policy_value = displayed(setting.field_type, policy_value);
+            let field_type = if has_other_plugin { setting.field_type } else { setting.type_for(module) };
+            let policy_value = displayed(field_type, policy_value);
             let (name, value) = (setting.name.to_owned(), displayed_value(setting, module));
             origins.push(SettingOrigin { name, policy_value, value, overridden });
         }

@@ -2,11 +2,11 @@
 //! are masked when an entry is read, because rewriting it would break the hash chain.
 
 use super::{AuditRow, summary};
-use crate::db::command::AuditChange;
+use crate::db::command::{AuditChange, json_ids};
 use crate::db::json::parse_or_log;
 use crate::db::statements::statements;
-use elpis_monitor::check::definition::OMITTED_TEXT;
-use elpis_monitor::plugin::secrets;
+use elpis_monitor::check::secret_names;
+use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::secret_url::UrlSecrets;
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
@@ -19,6 +19,8 @@ const URL_SETTINGS: [&str; 3] = ["oauth_token_url", "s3_endpoint", "url"];
 statements! {
     DETAILS = "SELECT a.id_audit, a.detail FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN taudit a ON a.id_audit=v.id";
+    PLUGINS = "SELECT u.id_agent_module, CAST(u.plugin AS CHAR) FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+        STRAIGHT_JOIN tplugin_use u ON u.id_agent_module=v.id";
 }
 
 /// Expands to the condition of [`may_quote_secret`].
@@ -34,47 +36,83 @@ fn may_quote_secret(row: &AuditRow) -> bool {
     row.objects == 1 && ["plugin", "=", "://"].iter().any(|part| row.summary.contains(part))
 }
 
-/// Returns the recorded values of an object, each with the name of its setting.
-fn values_of(object: &mut AuditChange) -> Vec<(&str, &mut String)> {
+/// The plugins that checks run now, by module ID. The record of a change has the plugin only if that changed too.
+#[derive(Default)]
+pub(crate) struct Plugins(HashMap<u32, Plugin>);
+
+impl Plugins {
+    /// Reads those of the objects whose arguments were recorded.
+    pub(crate) async fn read(
+        c: &mut MySqlConnection,
+        objects: &[&AuditChange],
+    ) -> Result<Plugins, sqlx::Error> {
+        let has_arguments = |object: &&&AuditChange| {
+            object.changes.iter().any(|(name, ..)| name == SETTING)
+                || object.values.iter().any(|(name, _)| name == SETTING)
+        };
+        let ids: Vec<u32> = objects.iter().filter(has_arguments).map(|object| object.id).collect();
+        if ids.is_empty() {
+            return Ok(Plugins::default());
+        }
+        let rows: Vec<(u32, String)> =
+            sqlx::query_as(PLUGINS).bind(json_ids(ids.into_iter())).fetch_all(c).await?;
+        Ok(Plugins(rows.into_iter().map(|(id, name)| (id, Plugin::named(&name))).collect()))
+    }
+
+    /// Returns an object's plugin before and after the recorded command.
+    fn of(&self, object: &AuditChange) -> [Plugin; 2] {
+        if let Some((_, before, after)) = object.changes.iter().find(|(name, ..)| name == "plugin") {
+            return [Plugin::named(before), Plugin::named(after)];
+        }
+        let recorded =
+            object.values.iter().find(|(name, _)| name == "plugin").map(|(_, name)| Plugin::named(name));
+        let in_name = || secret_names::split_default(&object.name).map(|(_, name, _)| Plugin::named(name));
+        [recorded.or_else(|| self.0.get(&object.id).copied()).or_else(in_name).unwrap_or(Plugin::Unnamed); 2]
+    }
+}
+
+/// Returns the recorded values of an object, each with the name of its setting and whether it is the new one.
+fn values_of(object: &mut AuditChange) -> Vec<(&str, &mut String, bool)> {
     let mut found = Vec::new();
     for (name, before, after) in &mut object.changes {
-        found.extend([(name.as_str(), before), (name.as_str(), after)]);
+        found.extend([(name.as_str(), before, false), (name.as_str(), after, true)]);
     }
     for (name, value) in &mut object.values {
-        found.push((name.as_str(), value));
+        found.push((name.as_str(), value, true));
     }
     found
 }
 
 /// Masks the settings in an entry's detail.
-pub(super) fn mask_settings(affected: &mut [AuditChange]) {
-    for (setting, text) in affected.iter_mut().flat_map(values_of) {
-        if setting == SETTING {
-            *text = secrets::mask(text);
-        } else if URL_SETTINGS.contains(&setting) {
-            *text = UrlSecrets::Parameters.mask(text);
+pub(super) fn mask_settings(affected: &mut [AuditChange], plugins: &Plugins) {
+    for object in affected {
+        let [before, after] = plugins.of(object);
+        for (setting, text, is_new) in values_of(object) {
+            if setting == SETTING {
+                *text = secrets::mask(if is_new { after } else { before }, text);
+            } else if URL_SETTINGS.contains(&setting) {
+                *text = UrlSecrets::Parameters.mask(text);
+            }
         }
     }
-}
-
-/// A check's default name repeats its URL or its arguments.
-fn mask_name(name: &str) -> String {
-    let mask_url =
-        |word: &str| if word.contains('?') { UrlSecrets::Parameters.mask(word) } else { word.to_owned() };
-    let name = name.split(' ').map(mask_url).collect::<Vec<_>>().join(" ");
-    let has_secret =
-        name.starts_with("plugin") && secrets::values(&name).iter().any(|one| one != OMITTED_TEXT);
-    if has_secret { secrets::mask(&name) } else { name }
 }
 
 /// Masks the names in an entry's detail. This is only for display, because undoing a rename needs the whole name.
 pub(super) fn mask_names(affected: &mut [AuditChange]) {
     for object in affected {
-        object.name = mask_name(&object.name);
-        for (_, name) in values_of(object).into_iter().filter(|(setting, _)| *setting == "name") {
-            *name = mask_name(name);
+        object.name = secret_names::mask(&object.name);
+        for (_, name, _) in values_of(object).into_iter().filter(|(setting, ..)| *setting == "name") {
+            *name = secret_names::mask(name);
         }
     }
+}
+
+/// Returns an entry's detail without secrets, or `None` if it has none.
+pub(crate) fn masked(stored: &[AuditChange], plugins: &Plugins) -> Option<Vec<AuditChange>> {
+    let mut masked = stored.to_vec();
+    mask_settings(&mut masked, plugins);
+    mask_names(&mut masked);
+    (masked != stored).then_some(masked)
 }
 
 /// Returns the masked summaries of those entries that have a secret, by ID.
@@ -83,22 +121,17 @@ pub(super) async fn masked_summaries(
     rows: &[AuditRow],
 ) -> Result<HashMap<u64, String>, sqlx::Error> {
     let ids: Vec<u64> = rows.iter().filter(|row| may_quote_secret(row)).map(|row| row.id).collect();
-    let mut summaries = HashMap::new();
     if ids.is_empty() {
-        return Ok(summaries);
+        return Ok(HashMap::new());
     }
     let details: Vec<(u64, String)> =
-        sqlx::query_as(DETAILS).bind(serde_json::Value::from(ids).to_string()).fetch_all(c).await?;
-    for (id, detail) in details.into_iter().filter(|(_, detail)| !detail.is_empty()) {
-        let stored: Vec<AuditChange> = parse_or_log(&detail, "taudit.detail", id);
-        let mut masked = stored.clone();
-        mask_settings(&mut masked);
-        mask_names(&mut masked);
-        if masked != stored {
-            summaries.insert(id, summary(&masked));
-        }
-    }
-    Ok(summaries)
+        sqlx::query_as(DETAILS).bind(serde_json::Value::from(ids).to_string()).fetch_all(&mut *c).await?;
+    let details = details.into_iter().filter(|(_, detail)| !detail.is_empty());
+    let details: Vec<(u64, Vec<AuditChange>)> =
+        details.map(|(id, detail)| (id, parse_or_log(&detail, "taudit.detail", id))).collect();
+    let objects: Vec<&AuditChange> = details.iter().flat_map(|(_, stored)| stored).collect();
+    let plugins = Plugins::read(c, &objects).await?;
+    Ok(details.iter().filter_map(|(id, stored)| Some((*id, summary(&masked(stored, &plugins)?)))).collect())
 }
 
 #[cfg(test)]
@@ -111,6 +144,7 @@ mod tests {
         for (name, setting, value) in [
             ("http https://db/query?u=kim&p=hush", "url", "https://db/query?u=kim&p=hush"),
             ("plugin a --token=hush", SETTING, "--token=hush"),
+            ("Deleted since", SETTING, "-s hush"),
             ("Renamed", "name", "plugin a -u kim -p hush"),
         ] {
             let mut affected = [AuditChange {
@@ -118,12 +152,12 @@ mod tests {
                 values: vec![(setting.to_owned(), value.to_owned())],
                 ..AuditChange::new(AuditAction::Changed, "module", 1, name)
             }];
-            mask_settings(&mut affected);
+            mask_settings(&mut affected, &Plugins::default());
             mask_names(&mut affected);
             assert!(!format!("{affected:?}").contains("hush"), "{affected:?}");
         }
         for name in ["plugin a --token=… (2)", "Is it up?", "http https://shop/?page=2"] {
-            assert_eq!(mask_name(name), name);
+            assert_eq!(secret_names::mask(name), name);
         }
     }
 }

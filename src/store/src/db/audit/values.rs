@@ -34,7 +34,7 @@ pub(crate) fn displayed(field_type: FieldType, value: &str) -> String {
 pub(crate) fn of<T>(settings: &[Setting<T>], object: &T) -> Values {
     let value = |setting: &Setting<T>| {
         let value = Some((setting.get)(object)).filter(|value| !value.is_empty())?;
-        Some((setting.name.to_owned(), displayed(setting.field_type, &value)))
+        Some((setting.name.to_owned(), displayed(setting.type_for(object), &value)))
     };
     settings.iter().filter(|setting| (setting.applies_to)(object)).filter_map(value).collect()
 }

@@ -295,8 +295,10 @@ pub(crate) async fn update_agents(
         // An alias that equals the agent's name still matches afterwards.
         if before.agent.alias != after.agent.alias && before.agent.alias != before.agent.name {
             let (from, to) = (before.agent.alias.clone(), after.agent.alias.clone());
-            renames
-                .push((after.agent.id.0, Rename { agent: after.agent.clone(), is_module: false, from, to }));
+            renames.push((
+                after.agent.id.0,
+                Rename { agent: after.agent.clone(), is_module: false, from, to, is_retired: false },
+            ));
         }
         agents.push(after.agent);
     }

@@ -13,6 +13,7 @@ use crate::db::transaction::TxAbort;
 use crate::monitoring::events::scoped_event_text;
 use crate::{Applied, Command, GroupTargets, ModuleRow, Problem, Scope, Store, StoreError, boxed};
 use async_trait::async_trait;
+use elpis_monitor::check::secret_names;
 use elpis_monitor::format::ellipsize;
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
@@ -121,6 +122,9 @@ pub(super) async fn list(
     let link =
         |(id, event, agent, module, group, at, severity, agent_alias, summary, visible): LinkColumns| {
             let is_module_visible = visible == Some(1);
+            // The copy may have a check's name from an earlier release.
+            let summary =
+                if event == 0 { secret_names::mask(&summary) } else { secret_names::mask_quoted(&summary) };
             LinkRow { id, event, agent, module, group, at, severity, agent_alias, summary, is_module_visible }
         };
     Ok(rows.into_iter().map(link).collect())

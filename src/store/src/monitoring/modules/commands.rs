@@ -23,8 +23,9 @@ use crate::monitoring::agents::create::{COUNT_ROWS, module_bytes, run_interval_s
 use async_trait::async_trait;
 use elpis_monitor::alert::Rename;
 use elpis_monitor::check::http::redirects_url_secret;
-use elpis_monitor::check::plugin::redirects_argument_secret;
+use elpis_monitor::check::plugin::{redirects_argument_secret, reveals_argument_secret};
 use elpis_monitor::check::push::stored_schedule;
+use elpis_monitor::plugin::secrets::Plugin;
 use elpis_monitor::secret_url::UrlSecrets;
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::setting::{
@@ -163,11 +164,12 @@ impl LockedRows {
 
 /// Returns the value of a module's setting as users may see it.
 pub fn displayed_value(setting: &Setting<Module>, module: &Module) -> String {
-    displayed(setting.field_type, &(setting.get)(module))
+    displayed(setting.type_for(module), &(setting.get)(module))
 }
 
 /// Fails if a change would send a secret in a URL or in a plugin's arguments, which the caller has not entered, to another
-/// host. Administrators can read all secrets from a backup, and so are exempt.
+/// host. Administrators can read all secrets from a backup, and so are exempt, unless another plugin would show the secret
+/// to viewers.
 fn require_entered_secret(before: &Module, after: &Module, values: &SettingValues) -> Result<(), Invalid> {
     let (Some(old), Some(new)) = (&before.check, &after.check) else { return Ok(()) };
     let is_kept = values.get("url").is_none_or(|url| UrlSecrets::Parameters.is_masked(url));
@@ -177,8 +179,11 @@ fn require_entered_secret(before: &Module, after: &Module, values: &SettingValue
             "enter the URL with its secret again to change the target or the proxy",
         ));
     }
-    let is_kept = values.get("plugin_arguments").is_none_or(|text| UrlSecrets::Arguments.is_masked(text));
-    if is_kept && redirects_argument_secret(old, new) && !CommandScope::current().is_unrestricted() {
+    let is_kept = values
+        .get("plugin_arguments")
+        .is_none_or(|text| UrlSecrets::Arguments(Plugin::of(old)).is_masked(text));
+    let is_redirected = redirects_argument_secret(old, new) && !CommandScope::current().is_unrestricted();
+    if is_kept && (is_redirected || reveals_argument_secret(old, new)) {
         return Err(Invalid::field(
             "plugin_arguments",
             "enter the arguments with their secret again to change the target, the plugin or its input",
@@ -192,6 +197,16 @@ pub(crate) async fn update_modules(
     c: &mut MySqlConnection,
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,
+) -> Result<Vec<AuditChange>, TxAbort> {
+    Box::pin(update_retiring_names(c, changes, now, |_| false)).await
+}
+
+/// Like [`update_modules`]. Selectors lose the former names that `is_retired` accepts, even where they apply to all agents.
+pub(crate) async fn update_retiring_names(
+    c: &mut MySqlConnection,
+    changes: &[SettingsUpdate<ModuleId>],
+    now: i64,
+    is_retired: fn(&str) -> bool,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let mut locked = LockedRows::read(c, changes).await?;
     let by_id: HashMap<ModuleId, &SettingsUpdate<ModuleId>> =
@@ -334,7 +349,11 @@ pub(crate) async fn update_modules(
         .collect();
     agent_overrides::write(c, &overrides).await?;
     let announcement = |ModuleRename { cause, agent, from, to, .. }| {
-        Some((cause.0, Rename { agent: locked.agents.get(&agent)?.clone(), is_module: true, from, to }))
+        let is_retired = is_retired(&from);
+        Some((
+            cause.0,
+            Rename { agent: locked.agents.get(&agent)?.clone(), is_module: true, from, to, is_retired },
+        ))
     };
     let renames = renamed.into_iter().filter_map(announcement).collect();
     Box::pin(Renames::announce(c, renames, &mut affected)).await?;

@@ -54,7 +54,18 @@ impl FormState {
 
     /// Renders the field for one setting, with the input that fits its type.
     pub fn setting<T>(&self, setting: &Setting<T>, object: &T) -> Html {
-        self.setting_with(setting, &(setting.get)(object), |field| default_input(setting, field))
+        self.setting_of(setting, object, |field| default_input(setting, field))
+    }
+
+    /// Renders the field for one setting of an object, with a custom input.
+    pub fn setting_of<T>(
+        &self,
+        setting: &Setting<T>,
+        object: &T,
+        input: impl FnOnce(Field<'_>) -> Html,
+    ) -> Html {
+        let setting = Setting { field_type: setting.type_for(object), ..*setting };
+        self.setting_with(&setting, &(setting.get)(object), input)
     }
 
     /// Renders the field for one setting whose stored value is `current`, with a custom input.

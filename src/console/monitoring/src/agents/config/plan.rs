@@ -8,7 +8,7 @@ use elpis_console_collection::mibs::names::{OID_SETTINGS, OidResolver};
 use elpis_console_core::config::export::default_module;
 use elpis_console_core::config::{Object, Plan, take_text};
 use elpis_console_core::http::error::ApiError;
-use elpis_monitor::check::definition;
+use elpis_monitor::check::{definition, secret_names};
 use elpis_monitor::setting::compat::released_key;
 use elpis_monitor::setting::{AGENT_SETTINGS, apply_changes, module_settings};
 use elpis_monitor::{AgentId, Check, Module, ModuleType, SettingValues, normalize_name};
@@ -123,16 +123,21 @@ fn agent_names(agents: &[Value]) -> Vec<String> {
     agents.iter().filter_map(|agent| agent.get("name")).map(text).collect()
 }
 
-/// Returns whether a module has a reference to a secret, or a default name that depends on the existing checks.
+/// Returns whether a module has a reference to a secret, or a name that depends on the existing checks.
 fn needs_stored_checks(agents: &[Value]) -> bool {
     let has_reference =
         |module: &Value| module.as_object().is_some_and(|keys| keys.values().any(Value::is_object));
     let sends_text = |module: &Value| {
         definition::parse(definition_text(module), None, 0).is_ok_and(|check| omits_text(&check))
     };
+    let may_be_renamed = |module: &Value| {
+        module["name"]
+            .as_str()
+            .is_some_and(|name| secret_names::mask(name) != name || name.contains(" send "))
+    };
     let lists =
         agents.iter().flat_map(|agent| MODULE_LISTS.map(|key| &agent[key])).filter_map(Value::as_array);
-    lists.flatten().any(|module| has_reference(module) || sends_text(module))
+    lists.flatten().any(|module| has_reference(module) || sends_text(module) || may_be_renamed(module))
 }
 
 /// Parses a module, given either by its type or, for a check, in check syntax: `check: ping 10.0.0.1`. An error
@@ -150,6 +155,7 @@ fn parse_module(
         other => Plan::object(other)?,
     };
     let name = take_text(&mut object, "name").filter(|name| !name.is_empty());
+    let name = name.map(|name| default_names.current_name(agent, name));
     let mut module = match object.remove("check") {
         Some(Value::String(definition)) => {
             // A secret that another key replaces is never stored, so it cannot tell checks apart.

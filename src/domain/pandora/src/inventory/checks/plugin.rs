@@ -114,7 +114,7 @@ impl CheckDraft<'_> {
             ));
         }
         let joined = arguments::join(&Vec::from_iter(words.iter().map(String::as_str)));
-        if secrets::contains_secret(&joined) {
+        if secrets::contains_password(secrets::Plugin::named(&name), &joined) {
             return Err(HAS_SECRET.to_owned());
         }
         if uploaded(context, &name).is_none() {

@@ -150,6 +150,7 @@ async fn a_command_line_only_selects_a_plugin_that_elpis_has() {
         check(1, "-H _address_2_", ""),
         check(4, "planted", ""),
         check(1, "-community planted", ""),
+        check(5, "uptime", ""),
     ];
     let source = source_with(&world, checks).await;
     source.insert("tplugin", json!([
@@ -157,6 +158,7 @@ async fn a_command_line_only_selects_a_plugin_that_elpis_has() {
         { "id": 2, "name": "Jobs", "execute": "bash&#x20;/opt/jobs.sh", "parameters": "-n _field1_" },
         { "id": 3, "name": "Wrapper", "execute": "/usr/lib/nagios/plugins/negate", "parameters": "_field1_" },
         { "id": 4, "name": "Login", "execute": "check_tcp", "parameters": "-s _field1_", "macros": r#"[{"macro":"_field1_","desc":"Password"}]"# },
+        { "id": 5, "name": "Remote", "execute": "check_by_ssh", "parameters": "-H a -C _field1_" },
     ])).await;
     let report = source.import(&world).await;
     for (id, note) in [
@@ -173,8 +175,9 @@ async fn a_command_line_only_selects_a_plugin_that_elpis_has() {
     }
     report.assert("module", 1, "imported", "");
     report.assert("module", 8, "different", "_address_2_, which is not translated");
-    let plugins =
-        json!({ "version": 1, "plugins": [{ "name": "jobs.sh", "script": "#!/bin/sh\necho 1\n" }] });
+    let scripts =
+        ["jobs.sh", "check_by_ssh"].map(|name| json!({ "name": name, "script": "#!/bin/sh\necho 1\n" }));
+    let plugins = json!({ "version": 1, "plugins": scripts });
     super::api(&world, "POST", "/config", plugins).await;
     source.import(&world).await.assert("plugin", 2, "imported", "");
     let host = load(&world, "host").await;
@@ -188,5 +191,6 @@ async fn a_command_line_only_selects_a_plugin_that_elpis_has() {
         "5",
         &json!({ "plugin": "jobs.sh", "plugin_arguments": "-n 7", "disabled": "yes" }),
     );
+    assert_settings(&host, "11", &json!({ "plugin_arguments": "-H a -C uptime" }));
     assert_eq!(world.db.columns_containing("planted").await.unwrap(), [""; 0]);
 }
