@@ -45,7 +45,7 @@ pub(crate) const ENTITY: Entity = Entity {
     ],
     statements: by_role! {
         Worker: export::STATEMENTS, stream_server::STATEMENTS, verify::STATEMENTS, write::STATEMENTS,
-            crate::db::audit::erase::LAST_ID, crate::db::audit::erase::NEXT_WITH_SEND;
+            crate::db::audit::erase::LAST_ID, crate::db::audit::erase::NEXT_WITH_SEND, crate::db::audit::arguments::PLUGINS;
         Console: verify::STATEMENTS, write::TIP, write::LAST_HEAD, write::INSERT_LINKS,
             stream_settings::STATEMENTS;
     },

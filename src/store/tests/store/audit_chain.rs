@@ -403,3 +403,29 @@ async fn the_export_marks_a_record_that_differs_from_its_link() {
     let sent = [&json["content_hash"], &json["record"]["order_key"], &json["record"]["detail_hash"]];
     assert_eq!(log.db.rows(stored).await.unwrap(), [sent.map(|value| value.as_str().unwrap()).join(" ")]);
 }
+
+#[tokio::test]
+async fn the_export_masks_the_secrets_of_earlier_releases() {
+    let log = Log::empty().await;
+    log.sql("INSERT INTO tplugin_use (id_agent_module, plugin) VALUES (1, 'check_nt'), (2, 'check_http')")
+        .await;
+    for (id, name, value) in
+        [(1, "Uptime", "hush"), (2, "Shop", "Welcome"), (3, "plugin check_nt -s hush", "hush")]
+    {
+        let changes = format!(r#"[["plugin_arguments","","-s {value}"]]"#);
+        let detail =
+            format!(r#"[{{"kind":"module","id":{id},"name":"{name}","act":"changed","changes":{changes}}}]"#);
+        log.sql(&format!(
+            "INSERT INTO taudit (id_audit, order_key, utimestamp, id_user, means, operation, objects, summary, detail) \
+             VALUES ({id}, {id}, {NOW}, 'kim', 'api', 'module set', 1, '{name} -s {value}', '{detail}')"
+        ))
+        .await;
+    }
+    log.chain(0, 0).await;
+    let links = log.store.export_audit_links(0).await.unwrap();
+    assert!(!format!("{links:?}").contains("hush"), "{links:?}");
+    let marks: Vec<_> = links.iter().map(|link| (link.json["masked"].as_bool(), link.is_notable)).collect();
+    assert_eq!(marks, [(Some(true), false), (None, false), (Some(true), false)]);
+    assert_eq!(links[0].json["record"]["detail"][0]["changes"][0][2], "-s …");
+    assert_eq!(links[1].json["record"]["summary"], "Shop -s Welcome");
+}

@@ -1,12 +1,16 @@
 //! Reads links with their complete records, for streaming.
 
 use super::link::{Link, RecordDigest, digest_columns, link_columns};
+use crate::db::audit::arguments::{self, Plugins};
+use crate::db::audit::summary;
 use crate::db::columns::Reader;
+use crate::db::command::AuditChange;
 use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
+use serde::Deserialize;
 use serde_json::{Value, json};
-use sqlx::mysql::MySqlRow;
+use sqlx::mysql::{MySqlConnection, MySqlRow};
 
 /// A batch ends with the link that exceeds either limit.
 const MAX_BATCH_LINKS: u32 = 200;
@@ -79,6 +83,25 @@ fn read(row: &MySqlRow) -> Result<ExportedLink, sqlx::Error> {
     Ok(ExportedLink { sequence: link.sequence, hash: link.hash, timestamp, is_notable, json })
 }
 
+/// Masks the secrets that earlier releases recorded, as reading the audit log does. The hashes remain those of the stored records.
+async fn mask_secrets(c: &mut MySqlConnection, links: &mut [ExportedLink]) -> Result<(), sqlx::Error> {
+    // A checkpoint has no detail, and a damaged one is sent as it is.
+    let objects = |link: &ExportedLink| {
+        Vec::<AuditChange>::deserialize(&link.json["record"]["detail"]).unwrap_or_default()
+    };
+    let details: Vec<Vec<AuditChange>> = links.iter().map(objects).collect();
+    let objects: Vec<&AuditChange> = details.iter().flatten().collect();
+    let plugins = Plugins::read(c, &objects).await?;
+    for (link, stored) in links.iter_mut().zip(&details) {
+        if let Some(masked) = arguments::masked(stored, &plugins) {
+            link.json["record"]["summary"] = summary(&masked).into();
+            link.json["record"]["detail"] = json!(masked);
+            link.json["masked"] = true.into();
+        }
+    }
+    Ok(())
+}
+
 impl Store {
     /// Returns a batch of the links after this sequence number.
     #[boxed]
@@ -97,7 +120,9 @@ impl Store {
                 return Ok(Vec::new());
             }
             let rows = sqlx::query(COMPLETE).bind(after).bind(last).fetch_all(&mut *c).await?;
-            Ok(rows.iter().map(read).collect::<Result<_, _>>()?)
+            let mut links = rows.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+            mask_secrets(c, &mut links).await?;
+            Ok(links)
         })
     }
 }
