@@ -7,6 +7,9 @@ use std::time::Duration;
 
 const MODULE: &str = "Node n1: background tasks";
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// The commands that an idle node may send in ten seconds, besides its tests of whether an external database is the primary.
+/// It sends about 190.
+const MAX_IDLE_COMMANDS: u32 = 220;
 
 /// Returns how often a service has read a table since the general log was enabled.
 fn count_reads(dev: &DevCluster, service: &str, table: &str) -> u32 {
@@ -44,13 +47,22 @@ fn unused_features_are_not_polled_and_a_failing_task_is_a_problem() {
     assert_eq!(status["nodes"][0]["unfit"], "", "the node must keep its work");
 
     // A task that still polled would read its table at least once for every four reads of the revision.
-    for (service, table) in
-        [("console", "tplugin"), ("console", "tagent_authority"), ("worker", "tderived_revision")]
-    {
+    for (service, table) in [
+        ("console", "tplugin"),
+        ("console", "tagent_authority"),
+        ("worker", "tderived_revision"),
+        ("worker", "tmessage m FORCE INDEX"),
+    ] {
         let (reads, polls) = (count_reads(&dev, service, table), count_reads(&dev, service, "taudit"));
         assert!((1..polls / 8).contains(&reads), "{reads} reads of {table} during {polls} polls");
     }
 
     dev.sql("USE elpis; RENAME TABLE lost_1 TO tlink, lost_2 TO treport_crash, lost_3 TO tremote_session");
     wait_for_module(&dev, MODULE, |module| module["status"] == "normal");
+
+    let recent = "SELECT COUNT(*) FROM mysql.general_log WHERE event_time > NOW(6) - INTERVAL 10 SECOND \
+        AND command_type IN ('Execute', 'Query') AND argument NOT REGEXP 'general_log|@@read_only'";
+    dev.wait_until("the node is quiet", TIMEOUT, || {
+        dev.sql(recent)[0].parse::<u32>().unwrap() <= MAX_IDLE_COMMANDS
+    });
 }
