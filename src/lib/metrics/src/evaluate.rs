@@ -191,7 +191,9 @@ impl<'a> Evaluator<'a> {
                 if is_calculation && let Value::Vector(guard) = &mut right {
                     guard.retain(|_, point| point.state != State::Unmet);
                 }
-                match self.combine(*operator, pairing, left, right)? {
+                let is_guarded =
+                    matches!(operator, Operator::Arithmetic(_)) && !operands[0].selectors().is_empty();
+                match self.combine(*operator, pairing, is_guarded, left, right)? {
                     Value::Vector(mut vector) => {
                         if is_calculation {
                             vector.retain(|_, point| {
@@ -252,10 +254,12 @@ impl<'a> Evaluator<'a> {
         Ok(())
     }
 
+    /// If `is_guarded`, only the left operand can make a series unmet. What the right one excludes is dropped.
     fn combine(
         &mut self,
         operator: Operator,
         Pairing { grouping, copied }: &'a Pairing,
+        is_guarded: bool,
         left: Value<'a>,
         right: Value<'a>,
     ) -> Result<Value<'a>, Failure> {
@@ -308,6 +312,9 @@ impl<'a> Evaluator<'a> {
                 for (mut labels, a) in left {
                     let Some((source, b)) = partners.get(&grouping.key(labels.clone())) else { continue };
                     let point = apply(a, *b, a);
+                    if is_guarded && a.state == State::Met && point.state == State::Unmet {
+                        continue;
+                    }
                     for name in copied.iter().flatten() {
                         self.set_label(&mut labels, name, label(source, name).to_owned())?;
                     }

@@ -261,6 +261,8 @@ fn an_unmet_series_is_reported_unless_its_module_has_another_value() {
         ("sum(depth > 5) as x\nqueries as X", &[]),
         ("depth > 1 as {state} short-lived", &[]),
         ("depth / (depth > 1) as {state}", &[]),
+        ("(depth > 0) / (depth > 1) as {state}", &[]),
+        ("(depth > 1) / (depth > 1) as {state}", &["dead"]),
         ("heat > 1", &[]),
     ] {
         let Scrape { unmet, .. } = apply(&response, &parse_rules(rules).unwrap(), None, 0.0).unwrap();

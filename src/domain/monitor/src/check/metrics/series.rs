@@ -504,6 +504,14 @@ mod tests {
     }
 
     #[test]
+    fn a_guard_does_not_end_the_problem_of_a_condition() {
+        let responses = ["a1=5 a2=0", "a1=10 a2=0", "a1=0 a2=0"].map(Some);
+        for rule in ["(x > 0) / (x < 9) as M{job}{id}", "sum((x > 0) / (x < 9)) as M"] {
+            assert_eq!(follow(&format!("{rule} critical 1.."), &responses), [true, true, false], "{rule}");
+        }
+    }
+
+    #[test]
     fn an_unmet_sum_of_rates_stops_waiting_for_its_members() {
         let fixture = Fixture::new("sum(a_total > 0) critical 90..");
         let presence =
