@@ -11,10 +11,11 @@ use crate::db::scoped::{BindScope, in_scope};
 use crate::db::statements::statements;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_i18n::mark;
+use elpis_monitor::check::secret_names::{is_hidden_hit, mask_quoted};
 use elpis_monitor::{AgentId, GroupId, ModuleId, Status};
-use sqlx::AssertSqlSafe;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
 use sqlx::query::Query;
+use sqlx::{AssertSqlSafe, Row};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -44,6 +45,7 @@ macro_rules! of_event {
 statements! {
     COUNT_EVENTS = "SELECT COUNT(*) FROM tevent e ";
     EVENT_KEYS = "SELECT e.id_event, e.utimestamp FROM tevent e ";
+    EVENT_TEXTS = "SELECT e.event FROM tevent e ";
     COUNT_BY_KEY = "SELECT COUNT(*) FROM JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$[0]', t BIGINT PATH '$[1]')) v \
         STRAIGHT_JOIN tevent e ON e.id_event=v.id AND e.utimestamp=v.t";
     EVENTS = concat!("SELECT e.id_event, e.id_agent, e.id_agent_module, COALESCE(a.alias, ''), COALESCE(m.name, ''), ",
@@ -102,6 +104,10 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of events read from each database to merge or to compare them.
 const MAX_MERGED_EVENTS: u32 = 50_000;
+/// Maximum number of a search's hits that are read to find those that match only a masked secret.
+pub(crate) const MAX_EXAMINED_HITS: u32 = 10_000;
+/// The position of the text in a row of [`EVENTS`] and its variants.
+const TEXT_COLUMN: usize = 11;
 
 /// An event as displayed.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -181,6 +187,7 @@ pub(crate) fn sql_texts() -> Vec<String> {
         (EVENTS, NEWEST_FIRST),
         (SCOPED_EVENTS, NEWEST_FIRST),
         (EVENT_KEYS, " LIMIT ?"),
+        (EVENT_TEXTS, " LIMIT ?"),
         (COUNT_EVENTS, ""),
         (COUNT_SOME_EVENTS, UP_TO),
     ]
@@ -238,8 +245,23 @@ async fn read_events(
     f: &EventFilter,
     (limit, offset): (u32, u32),
 ) -> Result<Vec<EventRow>, StoreError> {
-    let rows = matching(select, scope, f, NEWEST_FIRST)?.bind(limit).bind(offset).fetch_all(&mut *c).await?;
-    rows.iter().map(event).collect()
+    let (mut events, mut batch, mut start) = (Vec::new(), limit, offset);
+    loop {
+        let query = matching(select, scope, f, NEWEST_FIRST)?.bind(batch).bind(start);
+        let rows = query.fetch_all(&mut *c).await?;
+        for row in &rows {
+            if events.len() < limit as usize
+                && !is_hidden_hit(&row.try_get::<String, _>(TEXT_COLUMN)?, &f.search)
+            {
+                events.push(event(row)?);
+            }
+        }
+        // A short page would look like the last one, so discarded hits are replaced once.
+        if rows.len() < batch as usize || events.len() == limit as usize || start != offset {
+            return Ok(events);
+        }
+        (batch, start) = (MAX_EXAMINED_HITS, offset.saturating_add(limit));
+    }
 }
 
 async fn count_events(
@@ -253,7 +275,20 @@ async fn count_events(
         None => matching(COUNT_EVENTS, scope, f, "")?,
     };
     let row = query.fetch_one(&mut *c).await?;
-    Ok(Reader::new(&row).take::<i64>()?.unsigned_abs())
+    let count = Reader::new(&row).take::<i64>()?.unsigned_abs();
+    if f.search.is_empty() || count == 0 {
+        return Ok(count);
+    }
+    let query = matching(EVENT_TEXTS, scope, f, " LIMIT ?")?.bind(count.min(MAX_EXAMINED_HITS.into()));
+    let (rows, mut hidden) = (query.fetch_all(&mut *c).await?, 0_u64);
+    for row in &rows {
+        hidden += u64::from(is_hidden_hit(&row.try_get::<String, _>(0)?, &f.search));
+    }
+    if hidden == rows.len() as u64 {
+        return Ok(0);
+    }
+    // A count that has reached its maximum says that there may be more.
+    Ok(if max == Some(count) { count } else { count - hidden })
 }
 
 fn row_limit(f: &EventFilter) -> u32 {
@@ -307,7 +342,7 @@ fn event(row: &MySqlRow) -> Result<EventRow, StoreError> {
         utimestamp: r.take()?,
         ack_utimestamp: r.take()?,
         // Archived events, and those of deleted checks, may have a name from an earlier release.
-        text: elpis_monitor::check::secret_names::mask_quoted(&r.take::<String>()?),
+        text: mask_quoted(&r.take::<String>()?),
         data: r.take()?,
         module_status: r.status()?,
         notes: Vec::new(),

@@ -9,6 +9,7 @@ use crate::plugin::arguments;
 use crate::plugin::secrets::{self, Plugin};
 use crate::secret_url::UrlSecrets;
 use crate::setting::may_contain_secret;
+use std::ops::Range;
 
 /// Leaves room for a number within the maximum length of a name.
 const MAX_CHARS: usize = 580;
@@ -38,8 +39,36 @@ fn split_label(name: &str) -> (&str, &str) {
     name.split_at(name.rfind(": ").filter(is_label).unwrap_or(name.len()))
 }
 
+/// Returns whether a name starts with the keyword of a check that can send a text.
+fn is_exchange(name: &str) -> bool {
+    ["tcp ", "tcp-", "udp ", "udp-"].iter().any(|start| name.starts_with(start))
+}
+
+/// Finds the text to send in what looks like the default name of a TCP or UDP check, which has no quotes.
+fn sent_text(name: &str) -> Option<Range<usize>> {
+    let lower = is_exchange(name).then(|| name.to_ascii_lowercase())?;
+    let (target, arguments) = lower.split_once(' ')?.1.split_once(' ')?;
+    let (rest, may_expect) = match arguments.strip_prefix("expect ") {
+        _ if !target.contains(':') => return None,
+        Some(expected) => (expected.split_once(" send ")?.1, false),
+        None => (arguments.strip_prefix("send ")?, true),
+    };
+    let retries = rest.rsplit_once(" retries ").filter(|(_, count)| count.parse::<u8>().is_ok());
+    let text = retries.map_or(rest, |(text, _)| text);
+    let text = text.rsplit_once(" expect ").filter(|_| may_expect).map_or(text, |(text, _)| text);
+    let start = name.len() - rest.len();
+    Some(start..start + text.len())
+}
+
+fn is_secret_text(text: &str) -> bool {
+    may_contain_secret(text) && !secrets::is_harmless_text(text) && !text.starts_with(OMITTED_TEXT)
+}
+
 /// Returns a name with `…` in place of the secrets that can be recognized without the check.
 pub fn mask(name: &str) -> String {
+    if let Some(text) = sent_text(name).filter(|text| is_secret_text(&name[text.clone()])) {
+        return format!("{}{OMITTED_TEXT}{}", &name[..text.start], &name[text.end..]);
+    }
     let mask_url =
         |word: &str| if word.contains('?') { UrlSecrets::Parameters.mask(word) } else { word.to_owned() };
     let name = name.split(' ').map(mask_url).collect::<Vec<_>>().join(" ");
@@ -56,12 +85,15 @@ pub fn mask(name: &str) -> String {
 pub fn mask_quoted(text: &str) -> String {
     let (mut masked, mut rest) = (String::new(), text);
     while let Some(quote) =
-        ["'plugin", "'http", "'metrics "].iter().filter_map(|start| rest.find(start)).min()
+        ["'plugin", "'http", "'metrics ", "'tcp", "'udp"].iter().filter_map(|start| rest.find(start)).min()
     {
         let (before, quoted) = rest.split_at(quote + 1);
         // The arguments can have quotes of their own.
         let is_end = |at: &usize| {
             let name = &quoted[..*at];
+            if is_exchange(name) {
+                return !quoted[at + 1..].starts_with(|c: char| c.is_alphanumeric() || c == '\'');
+            }
             name.ends_with(OMITTED_TEXT) || !name.starts_with("plugin") || arguments::split(name).is_ok()
         };
         let mut ends = quoted.match_indices('\'').map(|(at, _)| at).filter(is_end);
@@ -70,6 +102,15 @@ pub fn mask_quoted(text: &str) -> String {
         rest = &quoted[end..];
     }
     masked + rest
+}
+
+/// Returns whether a search has found an event's text only by what [`mask_quoted`] hides. Such a hit would confirm a guess.
+pub fn is_hidden_hit(text: &str, search: &str) -> bool {
+    if search.is_empty() {
+        return false;
+    }
+    let masked = mask_quoted(text);
+    masked != text && !masked.to_lowercase().contains(&search.to_lowercase())
 }
 
 /// Returns whether a name is the default that earlier releases gave this plugin check.
@@ -92,17 +133,22 @@ pub fn replacement(name: &str, check: &Check) -> Option<String> {
             return Some(default);
         }
     }
-    let mut new = mask(name);
-    for secret in secrets::values(plugin, arguments).iter().filter(|secret| !secrets::is_common(secret)) {
-        new = new.replace(secret.as_str(), OMITTED_TEXT);
-    }
-    if may_contain_secret(&check.send) && !secrets::is_harmless_text(&check.send) {
+    let mut new = name.to_owned();
+    // The check knows better than `mask` where its text ends.
+    if is_secret_text(&check.send) {
         let sent = format!(" {}", check.send);
-        let follows_keyword = |at: &usize| new[..*at].to_ascii_lowercase().ends_with(" send");
-        let start = new.match_indices(sent.as_str()).map(|(at, _)| at).find(follows_keyword);
-        if let Some(start) = start {
+        let follows_keyword = |at: &usize| name[..*at].to_ascii_lowercase().ends_with(" send");
+        if let Some(start) = name.match_indices(sent.as_str()).map(|(at, _)| at).find(follows_keyword) {
             new.replace_range(start + 1..start + sent.len(), OMITTED_TEXT);
         }
+    }
+    let only_expects =
+        check.send.is_empty() && check.expect.contains(" send ") && name.contains(&check.expect);
+    if !only_expects {
+        new = mask(&new);
+    }
+    for secret in secrets::values(plugin, arguments).iter().filter(|secret| !secrets::is_common(secret)) {
+        new = new.replace(secret.as_str(), OMITTED_TEXT);
     }
     (new != name).then(|| ellipsize(&new, MAX_CHARS))
 }
@@ -146,6 +192,9 @@ mod tests {
                 Some("tcp a:1 send … expect OK"),
             ),
             ("tcp a:1 send PING^M", "tcp a:1 send PING^M", None),
+            ("tcp a:1 send new", "tcp a:1 send old", Some("tcp a:1 send …")),
+            ("tcp a:1 send \"a expect b\"", "tcp a:1 send a expect b", Some("tcp a:1 send …")),
+            ("tcp a:1 expect \"now send it\"", "tcp a:1 expect now send it", None),
             ("ping a", "Is it up?", None),
         ] {
             let check = parse(line, None, 0).unwrap().check.unwrap();
@@ -164,6 +213,13 @@ mod tests {
             ("https://a/?u=kim&p=hush", "https://a/?u=kim&p=…"),
             ("plugin check_tcp -s PING: time", "plugin check_tcp -s PING: time"),
             ("plugin a --token=… (2)", "plugin a --token=… (2)"),
+            ("tcp a:1 send AUTH it's^M expect OK retries 2", "tcp a:1 send … expect OK retries 2"),
+            ("udp a:1 expect send SEND hush", "udp a:1 expect send SEND …"),
+            ("tcp-text a:1 send hush", "tcp-text a:1 send …"),
+            ("tcp a:1 send … (2)", "tcp a:1 send … (2)"),
+            ("tcp a:1 send PING^M", "tcp a:1 send PING^M"),
+            ("tcp a:1 send ${credential:a} expect OK", "tcp a:1 send ${credential:a} expect OK"),
+            ("tcp socket send queue", "tcp socket send queue"),
         ] {
             assert_eq!(mask(name), masked);
             let event = |name: &str| format!("Module '{name}' of 'web' is critical");

@@ -8,6 +8,7 @@ use crate::db::statements::statements;
 use crate::monitoring::events::scoped_event_text;
 use crate::{SampleReader, Store, boxed};
 use elpis_monitor::ModuleId;
+use elpis_monitor::check::secret_names::mask_quoted;
 use sqlx::FromRow;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlRow};
 use sqlx::query::QueryAs;
@@ -99,7 +100,12 @@ impl SampleReader<'_> {
         };
         let (rows, history_unavailable) =
             newest_of_query(store, query, from, max_rows, |row: &Row| (row.0, row.1)).await?;
-        let event = |(at, _, event_type, severity, text)| ModuleEvent { at, event_type, severity, text };
+        let event = |(at, _, event_type, severity, text): Row| ModuleEvent {
+            at,
+            event_type,
+            severity,
+            text: mask_quoted(&text),
+        };
         Ok((rows.into_iter().map(event).collect(), history_unavailable))
     }
 }

@@ -11,6 +11,7 @@ use crate::db::statements::statements;
 use crate::monitoring::notifications::scope::NotificationScope;
 use crate::{Scope, Store, StoreError, boxed};
 use elpis_monitor::GroupId;
+use elpis_monitor::check::secret_names::mask_quoted;
 use elpis_monitor::state::NotificationState;
 use serde_json::{Value, json};
 use sqlx::Row;
@@ -255,7 +256,7 @@ async fn add_related(
     let notifications: Vec<NotificationColumns> = query.fetch_all(&mut *c).await?;
     record.is_truncated = events.len().max(notifications.len()) > MAX_RELATED;
     for (id, agent, at, severity, text) in events.into_iter().take(MAX_RELATED).rev() {
-        record.events.push(RelatedEvent { id, agent, at, severity, text });
+        record.events.push(RelatedEvent { id, agent, at, severity, text: mask_quoted(&text) });
     }
     for (id, agent, queued_ms, sent_ms, kind, state, channel) in
         notifications.into_iter().take(MAX_RELATED).rev()

@@ -9,9 +9,10 @@ use crate::db::pool::read;
 use crate::db::scoped::{BindScope, Result, in_scope};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::monitoring::events::scoped_event_text;
+use crate::monitoring::events::{MAX_EXAMINED_HITS, scoped_event_text};
 use crate::{EventStatus, Scope, ScopedStore, StoreError, UpdateEvents, boxed};
 use async_trait::async_trait;
+use elpis_monitor::check::secret_names::{is_hidden_hit, mask_quoted};
 use elpis_monitor::setting::check_length;
 use elpis_monitor::{AgentId, GroupId, ModuleId};
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
@@ -151,6 +152,18 @@ impl ScopedStore {
         limit: u32,
         offset: u32,
     ) -> Result<Vec<EventRecord>> {
+        // The events of deleted checks may have a name from an earlier release.
+        let events = self.unmasked_records(search, limit, offset).await?.into_iter();
+        let visible = events.filter(|event| !is_hidden_hit(&event.text, &search.text));
+        Ok(visible.map(|event| EventRecord { text: mask_quoted(&event.text), ..event }).collect())
+    }
+
+    async fn unmasked_records(
+        &self,
+        search: &EventSearch,
+        limit: u32,
+        offset: u32,
+    ) -> Result<Vec<EventRecord>> {
         read!(self.store, "reading events", |c| {
             let query = search.bind(sqlx::query(LIST).bind(self.scope.is_all()), &self.scope);
             query
@@ -167,10 +180,24 @@ impl ScopedStore {
     /// Returns the severities of matching events in ascending order, each with its number of events.
     #[boxed]
     pub async fn event_severities(&self, search: &EventSearch) -> Result<Vec<(u8, i64)>> {
-        read!(self.store, "counting events", |c| {
+        let mut counts: Vec<(u8, i64)> = read!(self.store, "counting events", |c| {
             let rows = search.bind(sqlx::query(SEVERITIES), &self.scope).fetch_all(&mut *c).await?;
             Ok(rows.iter().map(sqlx::FromRow::from_row).collect::<Result<Vec<(u8, i64)>, sqlx::Error>>()?)
-        })
+        })?;
+        if search.text.is_empty() {
+            return Ok(counts);
+        }
+        let hits = self.unmasked_records(search, MAX_EXAMINED_HITS, 0).await?;
+        let hidden: Vec<u8> = hits
+            .iter()
+            .filter(|hit| is_hidden_hit(&hit.text, &search.text))
+            .map(|hit| hit.severity)
+            .collect();
+        counts.retain_mut(|(severity, count)| {
+            *count -= hidden.iter().filter(|one| **one == *severity).count() as i64;
+            *count > 0 && hidden.len() < hits.len()
+        });
+        Ok(counts)
     }
 
     /// Returns the ID and the status of the event that has an ID in Pandora FMS or in Elpis.

@@ -68,3 +68,21 @@ impl Script {
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_events_of_a_deleted_check_neither_show_nor_confirm_its_secret() {
+    let world = start().await;
+    let deleted = "INSERT INTO tevent (id_group, utimestamp, event_type, event) \
+        VALUES (0, UNIX_TIMESTAMP(), 'going_up_critical', 'Module ''tcp db:1 send hush'' is going to CRITICAL')";
+    world.db.execute(deleted).await.unwrap();
+    let mut script = Script::new(WebClient::open(&world).await, "kim");
+    let events = script.call("get events&other=|||||||||db:1").await;
+    assert!(events.contains("CRITICAL") && !events.contains("hush"), "{events}");
+    script
+        .expect(&[
+            ("get events&other=|||||||||db:1|||total", "1"),
+            ("get events&other=|||||||||hush", ""),
+            ("get events&other=|||||||||hush|||total", "0"),
+        ])
+        .await;
+}
