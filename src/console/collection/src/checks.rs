@@ -4,6 +4,7 @@ pub(crate) mod agent;
 pub(crate) mod api;
 pub(crate) mod community;
 pub mod default_names;
+pub mod former_names;
 pub(crate) mod line;
 pub mod service;
 pub(crate) mod test_run;

@@ -11,7 +11,7 @@ mod secret;
 pub mod yaml;
 
 pub use export::Exporter;
-pub use plan::{FollowUp, Object, Plan, take_text};
+pub use plan::{FollowUp, Object, Plan, RenamedModules, take_text};
 
 use crate::feature::Feature;
 use crate::http::error::ApiError;

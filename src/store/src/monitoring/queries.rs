@@ -112,6 +112,8 @@ statements! {
         WHERE m.delete_pending=0 AND (?='' OR m.name COLLATE utf8mb4_unicode_520_ci LIKE ?) \
         AND (?='' OR a.name LIKE ? OR a.alias COLLATE utf8mb4_bin LIKE ? OR a.id_agent=?) AND (?=0 OR m.id_module=?) AND ",
         in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT 10001");
+    MASKED_MODULE_NAMES = concat!("SELECT a.name, m.name FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+        WHERE m.delete_pending=0 AND m.name LIKE '%…%' AND ", in_scope!("a.id_group"));
     FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ? OR id_agent=?) \
         AND ", in_scope!("id_group"), " ORDER BY alias LIMIT 10001");
     FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
@@ -260,6 +262,15 @@ impl Store {
             let rows: Vec<(u32, String, String)> =
                 query.bind(kind).bind(kind).bind_scope(self.scope()).fetch_all(&mut *c).await?;
             Ok(rows.into_iter().map(|(id, name, agent)| (ModuleId(id), name, agent)).collect())
+        })
+    }
+
+    /// Returns the agent's name and the name of each module whose name omits something, such as a secret.
+    #[boxed]
+    pub async fn masked_module_names(&self) -> Result<Vec<(String, String)>, StoreError> {
+        read!(self, "searching for modules", |c| {
+            let query = sqlx::query_as::<_, (String, String)>(MASKED_MODULE_NAMES);
+            Ok(query.bind_scope(self.scope()).fetch_all(&mut *c).await?)
         })
     }
 

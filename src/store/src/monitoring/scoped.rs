@@ -78,6 +78,7 @@ impl ScopedStore {
         events(filter: &EventFilter) -> Result<Vec<EventRow>>;
         delayed_agents(check_nodes: &[String], report_nodes: &[String], now: i64) -> Result<HashSet<AgentId>>;
         find_agents(name: &str) -> Result<Vec<(AgentId, String)>>;
+        masked_module_names() -> Result<Vec<(String, String)>>;
         find_modules(filter: &ModulePattern) -> Result<Vec<(ModuleId, String, String)>>;
         groups() -> Result<Vec<Group>>;
         match_agents(words: &[String]) -> Result<WordMatches>;

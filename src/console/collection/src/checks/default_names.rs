@@ -1,13 +1,15 @@
 //! Chooses the names of unnamed checks that send a text, or have a secret in a plugin's arguments or InfluxDB's password in
 //! their URL. Such names omit that text, so checks that differ only in it are numbered.
 
+use elpis_console_core::config::RenamedModules;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::definition::{self, OMITTED_TEXT};
 use elpis_monitor::check::secret_names::{self, numbered, split_number};
+use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{Module, normalize_name};
 use elpis_store::ScopedStore;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The stored checks by agent name and normalized module name.
 pub type StoredChecks = HashMap<(String, String), Module>;
@@ -30,6 +32,35 @@ pub fn omits_text(module: &Module) -> bool {
     omitted_text(module).is_some()
 }
 
+/// Returns the name that earlier releases gave an unnamed check with the definition `line`, if it has a text to omit.
+fn released_name(line: &str, module: &Module) -> Option<String> {
+    match module.check.as_ref().filter(|_| omits_text(module))? {
+        check if check.send.is_empty() => definition::released_name(line),
+        check => Some(module.name.replacen(OMITTED_TEXT, &check.send, 1)),
+    }
+}
+
+/// Returns whether the update would have given a check its name in place of `former`.
+fn replaces(module: &Module, former: &str) -> bool {
+    // Most names differ before the secret, which is quick to see.
+    let start = module.name.split(['…', '"', '\'']).next().unwrap_or_default();
+    let is_alike =
+        start.split_whitespace().zip(former.split_whitespace()).all(|(new, old)| old.contains(new));
+    let new = module.check.as_ref().filter(|_| is_alike);
+    new.and_then(|check| secret_names::replacement(former, check))
+        .is_some_and(|new| new == module.name || new == split_number(&module.name).0)
+}
+
+/// Returns whether a name has the secret that a check has now.
+fn has_secret_of(module: &Module, name: &str) -> bool {
+    module.check.as_ref().is_some_and(|check| {
+        let has_value = |secret: &String| !secrets::is_common(secret) && name.contains(secret.as_str());
+        secret_names::is_released_default(name, check)
+            || omitted_text(module).is_some_and(|text| name.contains(&text))
+            || secrets::values(Plugin::of(check), check.parameter("plugin_arguments")).iter().any(has_value)
+    })
+}
+
 /// The names that are in use, and the texts of their checks.
 pub struct DefaultNames {
     /// The agent name and normalized module name of each stored check.
@@ -42,6 +73,8 @@ pub struct DefaultNames {
     highest: HashMap<(String, String), u32>,
     /// The checks whose names omit something, by agent name.
     masked: HashMap<String, Vec<Module>>,
+    /// The former names of the checks that a file defines.
+    pub renamed: RenamedModules,
 }
 
 impl DefaultNames {
@@ -49,10 +82,10 @@ impl DefaultNames {
         let (mut with_text, mut numbers) = (HashSet::new(), HashMap::new());
         let mut masked = HashMap::<String, Vec<Module>>::new();
         for ((agent, name), module) in stored {
-            let Some(text) = omitted_text(module) else { continue };
             if name.contains(OMITTED_TEXT) {
                 masked.entry(agent.clone()).or_default().push(module.clone());
             }
+            let Some(text) = omitted_text(module) else { continue };
             let (default, number) = split_number(name);
             numbers.insert((agent.clone(), default.to_owned(), text), number);
             with_text.insert((agent.clone(), name.clone()));
@@ -63,44 +96,69 @@ impl DefaultNames {
             numbers,
             highest: HashMap::new(),
             masked,
+            renamed: RenamedModules::new(),
+        }
+    }
+
+    fn is_stored(&self, agent: &str, name: &str) -> bool {
+        self.stored.contains(&(agent.to_owned(), normalize_name(name)))
+    }
+
+    /// Records which check a file means by `former`, if the update has renamed it. The name may have an earlier secret, so
+    /// `has_settings` says whether a stored check has the arguments, URL and text that the file gives.
+    pub fn recognize(&mut self, agent: &str, former: &str, has_settings: impl Fn(&Module) -> bool) {
+        let Some(checks) = self.masked.get(agent).filter(|_| !self.is_stored(agent, former)) else { return };
+        let taken = self.renamed.get(agent);
+        let is_free =
+            |module: &Module| taken.is_none_or(|names| names.values().all(|name| *name != module.name));
+        let best = checks
+            .iter()
+            .filter(|module| replaces(module, former) && is_free(module))
+            .map(|module| (has_settings(module), has_secret_of(module, former), module))
+            .filter(|(has_settings, has_secret, _)| *has_settings || *has_secret)
+            .min_by_key(|(has_settings, has_secret, module)| {
+                (!has_settings, !has_secret, split_number(&module.name).1)
+            });
+        if let Some(name) = best.map(|(.., module)| module.name.clone()) {
+            self.renamed.entry(agent.to_owned()).or_default().insert(former.to_owned(), name);
         }
     }
 
     /// Returns the current name of a module that the update has renamed because `name` showed its secret. An earlier export
     /// has that name, and applying it must not add the module again.
     pub fn current_name(&self, agent: &str, name: String) -> String {
-        let Some(checks) = self.masked.get(agent) else { return name };
+        self.new_name(agent, &name).unwrap_or(name)
+    }
+
+    fn new_name(&self, agent: &str, name: &str) -> Option<String> {
         let renamed = |former: &str| {
-            let was_named = |module: &&Module| {
-                let Some(check) = &module.check else { return false };
-                let has_secret = secret_names::is_released_default(former, check)
-                    || omitted_text(module).is_some_and(|text| former.contains(&text));
-                has_secret
-                    && secret_names::replacement(former, check)
-                        .is_some_and(|new| new == split_number(&module.name).0)
-            };
-            let is_stored = self.stored.contains(&(agent.to_owned(), normalize_name(former)));
-            checks.iter().find(was_named).filter(|_| !is_stored).map(|module| module.name.clone())
+            let recognized = self.renamed.get(agent).and_then(|names| names.get(former));
+            let was_named = |module: &&Module| replaces(module, former) && has_secret_of(module, former);
+            let new = recognized.or_else(|| Some(&self.masked.get(agent)?.iter().find(was_named)?.name));
+            new.filter(|_| !self.is_stored(agent, former)).cloned()
         };
         let of_metric = || {
             name.rsplit_once(": ").and_then(|(check, label)| Some(format!("{}: {label}", renamed(check)?)))
         };
-        renamed(&name).or_else(of_metric).unwrap_or(name)
+        renamed(name).or_else(of_metric)
+    }
+
+    /// Returns what has replaced a name on one agent, or on any.
+    pub(super) fn new_names(&self, agent: Option<&str>, name: &str) -> BTreeSet<String> {
+        let agents = self.masked.keys().chain(self.renamed.keys());
+        agents
+            .filter(|one| agent.is_none_or(|only| only == one.as_str()))
+            .filter_map(|one| self.new_name(one, name))
+            .collect()
     }
 
     /// Gives an unnamed check with the definition `line` the name that it got from an earlier release, if the agent has a
     /// check of that name. Those releases put the text into the name, and adding the check again must not duplicate it.
     /// Returns whether the check now has that name.
     pub fn keep_released_name(&self, agent: &str, line: &str, module: &mut Module) -> bool {
-        let released = match module.check.as_ref().filter(|_| omits_text(module)) {
-            Some(check) if check.send.is_empty() => definition::released_name(line),
-            Some(check) => Some(module.name.replacen(OMITTED_TEXT, &check.send, 1)),
-            None => None,
-        };
+        let released = released_name(line, module);
         // The names are equal if the secret lies beyond their maximum length.
-        let is_kept = |name: &String| {
-            *name == module.name || self.stored.contains(&(agent.to_owned(), normalize_name(name)))
-        };
+        let is_kept = |name: &String| *name == module.name || self.is_stored(agent, name);
         let Some(name) = released.filter(is_kept) else { return false };
         module.name = name;
         true
@@ -122,7 +180,11 @@ impl DefaultNames {
             }
             *highest
         });
-        module.name = numbered(&module.name, number);
+        let name = numbered(&module.name, number);
+        if let Some(former) = released_name(line, module) {
+            self.renamed.entry(agent.to_owned()).or_default().insert(former, name.clone());
+        }
+        module.name = name;
     }
 }
 
@@ -176,6 +238,29 @@ mod tests {
             let mut module = parse(definition, None, 0).unwrap();
             names.assign(agent, definition, &mut module);
             assert_eq!(module.name, expected, "{definition}");
+        }
+    }
+
+    #[test]
+    fn a_renamed_check_is_recognized_by_its_secret_or_its_settings() {
+        let stored = [
+            ("Queue (…)", "plugin a -H h --token s3cr3t-1"),
+            ("plugin check_nt -s …", "plugin check_nt -s other"),
+            ("plugin check_nt -s … (2)", "plugin check_nt -s new"),
+        ];
+        let stored = stored.map(|(name, line)| {
+            (("web".to_owned(), normalize_name(name)), parse(line, Some(name), 0).unwrap())
+        });
+        let mut names = DefaultNames::new(&stored.into());
+        for (former, line, current) in [
+            ("Queue (s3cr3t-1)", "plugin a -H changed --token s3cr3t-1", "Queue (…)"),
+            ("plugin check_nt -s old", "plugin check_nt -s new", "plugin check_nt -s … (2)"),
+            ("plugin check_nt -s third", "plugin check_nt -s third", "plugin check_nt -s third"),
+        ] {
+            let given = omitted_text(&parse(line, None, 0).unwrap());
+            names.recognize("web", former, |module| omitted_text(module) == given);
+            assert_eq!(names.current_name("web", former.to_owned()), current);
+            assert_eq!(names.current_name("web", format!("{former}: size")), format!("{current}: size"));
         }
     }
 }

@@ -18,6 +18,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 pub type Object = Map<String, Value>;
+/// The current names of modules, by their agents and their former names.
+pub type RenamedModules = HashMap<String, HashMap<String, String>>;
 
 /// Maximum number of items in a list other than the agents, because they are all applied in one transaction.
 const MAX_ITEMS: usize = 10_000;
@@ -51,6 +53,8 @@ pub struct Plan {
     pub follow_ups: Vec<FollowUp>,
     /// The modules that steps refer to: normalized names by agent.
     pub referenced_modules: HashMap<String, HashSet<String>>,
+    /// The file's checks whose names showed a secret in earlier releases.
+    pub renamed_modules: RenamedModules,
     /// Remarks for the user, such as what was skipped.
     pub notices: Vec<String>,
     /// The file is applied only if there are none.
@@ -73,6 +77,7 @@ impl Plan {
             late_steps: Vec::new(),
             follow_ups: Vec::new(),
             referenced_modules: HashMap::new(),
+            renamed_modules: RenamedModules::new(),
             notices: Vec::new(),
             errors: Vec::new(),
         })

@@ -4,6 +4,7 @@ use super::prune::{self, Declarations, Pruning};
 use super::{EXPORT, permissions};
 use elpis_api::common::{Changes, ChangesWithNotice};
 use elpis_api::config::{ConfigExport, DOCUMENT_VERSION, Document, ExportQuery};
+use elpis_console_collection::checks::former_names;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::auth::batches::Batches;
 use elpis_console_core::config::export::too_large;
@@ -175,6 +176,9 @@ async fn build_plan(caller: &Caller, document: Object) -> Result<(Plan, Pruning)
     let mut plan = Plan::new(caller, values, header.dry_run)?;
     for section in sections(caller.app().features) {
         plan.add_section(section.key, section.plan).await?;
+        if section.key == "agents" {
+            Box::pin(former_names::translate(&mut plan)).await?;
+        }
     }
     let mut plan = plan.validated()?;
     let pruning = prune::plan(&mut plan, &header, declarations).await?;

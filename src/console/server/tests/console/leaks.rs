@@ -227,7 +227,7 @@ async fn an_update_renames_checks_whose_names_show_a_secret() {
     ];
     assert_eq!(world.db.rows(names).await.unwrap(), renamed);
     let selected = world.db.rows("SELECT modules FROM talert_templates WHERE name='Windows'").await.unwrap();
-    assert_eq!(selected, [r#"exact:"plugin check_nt -s …" on "db""#]);
+    assert_eq!(selected, [renamed[0]]);
     let mut columns = world.db.columns_containing("hush").await.unwrap();
     columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
     assert_eq!(columns, [""; 0]);
@@ -242,8 +242,62 @@ async fn an_update_renames_checks_whose_names_show_a_secret() {
     assert_absent(&mut viewer, "hush", &paths).await;
     assert!(admin.get("/api/v1/events").await.text.contains("'plugin check_nt -s …' is going"));
 
+    for (search, count) in [("hush-4", 0), ("check_nt", 4)] {
+        let store = world.db.store().await.unwrap();
+        let filter =
+            elpis_store::EventFilter { search: search.into(), kind: "states".into(), ..Default::default() };
+        assert_eq!(store.event_list(&filter).await.unwrap().rows.len(), count, "{search}");
+        assert_eq!(store.event_count(&filter).await.unwrap(), Some(count as u64), "{search}");
+    }
+
     // The file from before the update still means the same checks.
     assert_eq!(api(&world, "POST", "/api/v1/config", file).await["objects"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_from_before_the_update_keeps_its_checks_and_selectors() {
+    let world = World::start().await;
+    let (outdated, chosen, commas) =
+        ("plugin check_nt -s hush-old", "Queue (hush-Q1)", "plugin check_nt -s hush-3 -l 5,80");
+    let checks = json!([
+        {"name": outdated, "check": "plugin check_nt -s hush-new"},
+        {"name": chosen, "check": "plugin check_nt -v UPTIME -s hush-Q1"},
+        {"name": commas, "check": commas},
+    ]);
+    let agent = |number| json!({"name": format!("web-{number}"), "address": "127.0.0.1", "checks": checks});
+    let rules = json!([
+        {"name": "Outdated", "modules": format!("Ping, {outdated}"), "notify": "Kim"},
+        {"name": "Commas", "modules": commas, "notify": "Kim"},
+    ]);
+    let file = json!({
+        "version": 1,
+        "agents": Vec::from_iter((1..=30).map(agent)),
+        "channels": [{"name": "Kim", "to": "kim@site.example"}],
+        "rules": rules,
+        "downtimes": [{"module": outdated, "every": "sat 02:00", "for": "1 h", "reason": "Patches"}],
+        "groups": [{"name": "Shop"}],
+        "dashboards": [{"name": "Web", "group": "Shop", "widgets": [{"type": "graph", "module": outdated}]}],
+        "module_alerts": [{"agent": "web-1", "module": commas, "rule": "Commas", "mode": "disabled"}],
+    });
+    api(&world, "POST", "/api/v1/config", file.clone()).await;
+    for node in world.status.lock().unwrap()["nodes"].as_array_mut().unwrap() {
+        node["program"] = json!("0.5.0");
+    }
+    world.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
+    // The task looks again after a change.
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Web"}]})).await;
+    let warnings = "SELECT COUNT(*) FROM tevent WHERE event LIKE 'The update renamed%'";
+    crate::report_schedules::wait_for_rows(&world, warnings, "30").await;
+
+    let selectors = "SELECT modules FROM talert_templates WHERE name IN ('Outdated', 'Commas') ORDER BY name";
+    let expected = [r#"exact:"plugin check_nt -s … -l 5,80""#, "Ping, plugin check_nt -s …"];
+    assert_eq!(world.db.rows(selectors).await.unwrap(), expected);
+    for file in [file, json!({"version": 1, "rules": rules})] {
+        assert_eq!(api(&world, "POST", "/api/v1/config", file).await["objects"], json!([]));
+    }
+    let file = json!({"version": 1, "rules": [{"name": "Outdated", "modules": chosen}]});
+    api(&world, "POST", "/api/v1/config", file).await;
+    assert_eq!(world.db.rows(selectors).await.unwrap()[1], "Queue (…)");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

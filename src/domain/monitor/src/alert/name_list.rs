@@ -67,6 +67,11 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// Returns the entry for another name, with the same quoting and agent.
+    pub fn with_name(&self, name: &str) -> String {
+        if self.is_quoted() { quoted_entry(&[name], self.agent.as_deref()) } else { entry_for(name) }
+    }
+
     /// Returns whether the entry can select objects of different names.
     pub(super) fn has_wildcard(&self) -> bool {
         self.parts().len() > 1 || self.tag_condition().is_some()
@@ -129,6 +134,14 @@ pub fn unsplit(list: &str) -> Option<Entry<'_>> {
         .find(|at| read_exact(list[at + 1..].trim_start()).is_some());
     let text = &list[..end.unwrap_or(list.len())];
     (text.contains(',') && read_exact(list).is_none() && !has_tags(text)).then(|| Entry::plain(text))
+}
+
+/// Like [`entries`], but starts with the [`unsplit`] text if that passes a test, and none of its parts does.
+pub fn entries_joining(list: &str, is_name: impl Fn(&Entry<'_>) -> bool) -> Vec<Entry<'_>> {
+    let whole =
+        unsplit(list).filter(|whole| is_name(whole) && !entries(whole.text).any(|part| is_name(&part)));
+    let parts = whole.as_ref().map_or(0, |whole| entries(whole.text).count());
+    whole.into_iter().chain(entries(list).skip(parts)).collect()
 }
 
 /// Returns whether a list has a condition on tags.

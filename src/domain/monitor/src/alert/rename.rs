@@ -4,7 +4,7 @@ use super::Scope;
 use super::name_list::{self, Entry, entries, entry_for, quoted_entry};
 use crate::tags::ModuleRef;
 use crate::{Agent, AgentId};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// A new alias of an agent, or a new name of one of its modules.
 #[derive(Clone, Debug)]
@@ -17,6 +17,8 @@ pub struct Rename {
     pub from: String,
     /// The new alias or name.
     pub to: String,
+    /// Whether the new name only omits a secret. An entry for all agents then remains one, because a list cannot name a fleet.
+    pub hides_secret: bool,
     /// Whether the previous name shows a secret and no module keeps it, so that no entry may keep it either.
     pub is_retired: bool,
 }
@@ -63,6 +65,7 @@ pub struct RewriteLimits {
 }
 
 /// Returns a scope that selects as many of the renamed objects as the limits allow, and the same others as before.
+/// Only a name without its secret may also select the modules that differ in that secret.
 /// `renames` are all of modules or all of aliases. `agents` have their new aliases.
 pub fn follow_renames(scope: &Scope, renames: &[Rename], agents: &[Agent], limits: RewriteLimits) -> Scope {
     let is_module = renames.iter().any(|rename| rename.is_module);
@@ -119,6 +122,11 @@ impl Rewriter<'_> {
     /// Returns an entry that adds nothing but the renamed object; `None` = other agents have both of its names.
     fn own_entry(&self, rename: &Rename, is_quoted: bool) -> Option<String> {
         if rename.is_module {
+            let is_for_all =
+                |entry: &Entry<'_>| entry.agent.is_none() && rename.is_matched_as(entry, &rename.from);
+            if rename.hides_secret && name_list::any(&self.scope.modules, is_for_all) {
+                return Some(name_list::exact(&rename.to));
+            }
             return Some(quoted_entry(&[&rename.to], Some(&rename.agent.name)));
         }
         let entry = |name: &String| if is_quoted { quoted_entry(&[name], None) } else { entry_for(name) };
@@ -141,10 +149,7 @@ impl Rewriter<'_> {
     /// Returns what replaces an outdated entry; `None` = the entry also stands for other objects.
     fn replacement(&self, entry: &Entry<'_>, rename: &Rename) -> Option<String> {
         if rename.is_module && entry.agent.is_none() {
-            if self.is_renamed_everywhere(rename) {
-                return Some(entry_for(&rename.to));
-            }
-            return self.own_entry(rename, true).filter(|_| rename.is_retired);
+            return self.is_renamed_everywhere(rename).then(|| entry_for(&rename.to));
         }
         let is_shared = !rename.is_module && matches_any(entry.text, &self.selected);
         if is_shared { None } else { self.own_entry(rename, entry.is_quoted()) }
@@ -153,9 +158,24 @@ impl Rewriter<'_> {
     /// Replaces all previous names at once, because two objects may have swapped theirs. `None` = there is none.
     fn replace_names(&self, list: &str) -> Option<String> {
         let outdated_by = |entry: &Entry<'_>| self.renames.iter().find(|rename| rename.outdates(entry));
-        let all: Vec<_> = entries(list).map(|entry| (outdated_by(&entry), entry)).collect();
-        let (mut texts, mut has_changed) = (Vec::new(), false);
+        let is_retired =
+            |entry: &Entry<'_>| entry.agent.is_none() && outdated_by(entry).is_some_and(|one| one.is_retired);
+        let all = name_list::entries_joining(list, is_retired).into_iter();
+        let all: Vec<_> = all.map(|entry| (outdated_by(&entry), entry)).collect();
+        let (mut texts, mut has_changed) = (Vec::<String>::new(), false);
         for (rename, entry) in &all {
+            if is_retired(entry) {
+                // The new names may be numbered differently on each agent.
+                let renames = self.renames.iter().filter(|rename| rename.outdates(entry));
+                let names: BTreeSet<&str> = renames.map(|rename| rename.to.as_str()).collect();
+                for text in names.into_iter().map(|name| entry.with_name(name)) {
+                    if !texts.contains(&text) {
+                        texts.push(text);
+                    }
+                }
+                has_changed = true;
+                continue;
+            }
             let Some((rename, text)) = rename.and_then(|one| Some((one, self.replacement(entry, one)?)))
             else {
                 texts.push(entry.text.to_owned());
@@ -203,6 +223,7 @@ mod tests {
                 is_module: true,
                 from: from.into(),
                 to: to.into(),
+                hides_secret: false,
                 is_retired: false,
             }]
         };
@@ -241,6 +262,7 @@ mod tests {
             let changed = all.iter().zip(before).filter(|(agent, from)| agent.alias != *from);
             let renames: Vec<Rename> = changed
                 .map(|(agent, from)| Rename {
+                    hides_secret: false,
                     is_retired: false,
                     agent: agent.clone(),
                     is_module: false,
@@ -250,6 +272,35 @@ mod tests {
                 .collect();
             let scope = Scope { agents: list.into(), ..Scope::default() };
             assert_eq!(follow(&scope, &renames, &all).agents, expected, "{before:?} to {after:?}");
+        }
+    }
+
+    #[test]
+    fn a_name_without_its_secret_is_followed_on_a_whole_fleet() {
+        let all: Vec<Agent> = (1..=200)
+            .map(|id| Agent { id: AgentId(id), name: format!("a{id}"), ..Agent::default() })
+            .collect();
+        for (list, from, is_retired, may_add, expected) in [
+            ("Ping, nt pw", "nt pw", true, true, "Ping, nt …, nt … (2)"),
+            ("nt pw", "nt pw", true, false, "nt …, nt … (2)"),
+            ("nt pw 5,80", "nt pw 5,80", true, false, "nt …, nt … (2)"),
+            (r#"exact:"nt pw" on "a1""#, "nt pw", true, true, r#"exact:"nt …" on "a1""#),
+            ("nt p*", "nt pw", true, true, r#"nt p*, exact:"nt …", exact:"nt … (2)""#),
+            ("nt pw", "nt pw", false, true, r#"nt pw, exact:"nt …", exact:"nt … (2)""#),
+        ] {
+            let rename = |agent: &Agent| Rename {
+                agent: agent.clone(),
+                is_module: true,
+                from: from.into(),
+                to: if agent.id == AgentId(7) { "nt … (2)" } else { "nt …" }.into(),
+                hides_secret: true,
+                is_retired,
+            };
+            let renames: Vec<Rename> = all.iter().map(rename).collect();
+            let before = Scope { modules: list.into(), ..Scope::default() };
+            let after = follow_renames(&before, &renames, &all, RewriteLimits { may_add, ..LIMITS });
+            assert_eq!(after.modules, expected);
+            assert!(renames.iter().all(|one| one.is_in(&after) == one.was_in(&before)), "{list}");
         }
     }
 }

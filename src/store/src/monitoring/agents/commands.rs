@@ -297,7 +297,14 @@ pub(crate) async fn update_agents(
             let (from, to) = (before.agent.alias.clone(), after.agent.alias.clone());
             renames.push((
                 after.agent.id.0,
-                Rename { agent: after.agent.clone(), is_module: false, from, to, is_retired: false },
+                Rename {
+                    agent: after.agent.clone(),
+                    is_module: false,
+                    from,
+                    to,
+                    hides_secret: false,
+                    is_retired: false,
+                },
             ));
         }
         agents.push(after.agent);

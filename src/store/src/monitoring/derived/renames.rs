@@ -11,10 +11,10 @@ use elpis_monitor::alert::name_list::pattern_for;
 use elpis_monitor::alert::{RewriteLimits, Scope};
 use sqlx::mysql::MySqlConnection;
 
-/// These patterns have no quoting, and their first slash ends the agent.
+/// These patterns have no quoting and are no lists, and their first slash ends the agent.
 const LIMITS: RewriteLimits = RewriteLimits {
     may_add: false,
-    accepts: |scope| !scope.agents.contains(['"', '/']) && !scope.modules.contains('"'),
+    accepts: |scope| !scope.agents.contains(['"', '/']) && !scope.modules.contains(['"', ',']),
 };
 
 pub(super) async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {

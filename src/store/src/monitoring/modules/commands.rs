@@ -198,15 +198,26 @@ pub(crate) async fn update_modules(
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,
 ) -> Result<Vec<AuditChange>, TxAbort> {
-    Box::pin(update_retiring_names(c, changes, now, |_| false)).await
+    Box::pin(update_and_announce(c, changes, now, None)).await
 }
 
-/// Like [`update_modules`]. Selectors lose the former names that `is_retired` accepts, even where they apply to all agents.
+/// Like [`update_modules`], for names that lose a secret. Selectors lose the former names that `is_retired` accepts, even where
+/// they apply to all agents.
 pub(crate) async fn update_retiring_names(
     c: &mut MySqlConnection,
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,
     is_retired: fn(&str) -> bool,
+) -> Result<Vec<AuditChange>, TxAbort> {
+    Box::pin(update_and_announce(c, changes, now, Some(is_retired))).await
+}
+
+/// `is_retired` is `None` unless the names lose a secret.
+async fn update_and_announce(
+    c: &mut MySqlConnection,
+    changes: &[SettingsUpdate<ModuleId>],
+    now: i64,
+    is_retired: Option<fn(&str) -> bool>,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let mut locked = LockedRows::read(c, changes).await?;
     let by_id: HashMap<ModuleId, &SettingsUpdate<ModuleId>> =
@@ -349,11 +360,9 @@ pub(crate) async fn update_retiring_names(
         .collect();
     agent_overrides::write(c, &overrides).await?;
     let announcement = |ModuleRename { cause, agent, from, to, .. }| {
-        let is_retired = is_retired(&from);
-        Some((
-            cause.0,
-            Rename { agent: locked.agents.get(&agent)?.clone(), is_module: true, from, to, is_retired },
-        ))
+        let agent = locked.agents.get(&agent)?.clone();
+        let (hides_secret, is_retired) = (is_retired.is_some(), is_retired.is_some_and(|test| test(&from)));
+        Some((cause.0, Rename { agent, is_module: true, from, to, hides_secret, is_retired }))
     };
     let renames = renamed.into_iter().filter_map(announcement).collect();
     Box::pin(Renames::announce(c, renames, &mut affected)).await?;

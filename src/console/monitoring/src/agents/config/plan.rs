@@ -37,6 +37,12 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         let name = take_text(&mut object, "name").filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| ApiError::bad_request(format!("item {number} needs a name")))?;
         let (subject, mut modules, mut companions) = (format!("agent {name}"), Vec::new(), Vec::new());
+        // Performance data may precede its check.
+        for item in MODULE_LISTS.iter().filter_map(|key| object.get(*key)?.as_array()).flatten() {
+            if let Some(former) = item["name"].as_str() {
+                default_names.recognize(&name, former, |stored| has_settings(item, stored));
+            }
+        }
         for key in MODULE_LISTS {
             let list = Plan::list(object.remove(key).unwrap_or_default());
             let list = plan.check(&format!("{subject}: {key}"), list).unwrap_or_default();
@@ -74,7 +80,27 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
     if !late.agents.is_empty() {
         plan.late_steps.push(ConfigStep::new("", late));
     }
+    plan.renamed_modules = default_names.renamed;
     report_invalid_values(plan).await
+}
+
+/// Returns whether a module in the file has the arguments, URL and text of a stored check. An unresolved reference keeps them.
+fn has_settings(item: &Value, stored: &Module) -> bool {
+    let defined = definition::parse(definition_text(item), None, 0).ok();
+    let settings = module_settings()
+        .iter()
+        .filter(|one| ["plugin_arguments", "url", "send"].contains(&one.name) && (one.applies_to)(stored));
+    let mut results = settings.filter_map(|setting| {
+        let value = (setting.get)(stored);
+        match &item[setting.name] {
+            Value::String(text) => Some(*text == value),
+            reference @ Value::Object(_) => {
+                Some(reference["value"].as_str().is_none_or(|text| text == value))
+            }
+            _ => defined.as_ref().map(|module| (setting.get)(module) == value),
+        }
+    });
+    results.next() == Some(true) && results.all(|is_equal| is_equal)
 }
 
 /// Replaces the OID names in a module's definition and settings. The inner error is a mistake in a name.
@@ -131,9 +157,11 @@ fn needs_stored_checks(agents: &[Value]) -> bool {
         definition::parse(definition_text(module), None, 0).is_ok_and(|check| omits_text(&check))
     };
     let may_be_renamed = |module: &Value| {
+        let is_plugin = module.get("plugin_arguments").is_some()
+            || module["type"].as_str().is_some_and(|name| name.contains("plugin"));
         module["name"]
             .as_str()
-            .is_some_and(|name| secret_names::mask(name) != name || name.contains(" send "))
+            .is_some_and(|name| is_plugin || secret_names::mask(name) != name || name.contains(" send "))
     };
     let lists =
         agents.iter().flat_map(|agent| MODULE_LISTS.map(|key| &agent[key])).filter_map(Value::as_array);
