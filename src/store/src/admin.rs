@@ -11,7 +11,6 @@ pub mod credentials;
 pub(crate) mod damaged_blocks;
 mod damaged_settings;
 pub(crate) mod database;
-pub mod exposed_secrets;
 pub(crate) mod groups;
 pub(crate) mod history;
 pub mod identity_providers;
@@ -41,7 +40,6 @@ pub(crate) const ENTITIES: &[Entity] = &[
     approval::ENTITY,
     audit_integrity::ENTITY,
     credentials::ENTITY,
-    exposed_secrets::ENTITY,
     identity_providers::ENTITY,
     identity_providers::sso_requests::ENTITY,
     menu_links::ENTITY,

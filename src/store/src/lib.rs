@@ -75,8 +75,8 @@ pub use admin::users::commands::{AddUser, DeleteUser, SetPassword, SetUserTimeZo
 pub use admin::users::language::SetUserLanguage;
 pub use admin::users::{User, UserAccess, UserTimeZones};
 pub use admin::{
-    access, api_tokens, approval, audit_integrity, cluster_certificate, credentials, exposed_secrets,
-    identity_providers, menu_links, news, pinning, plugins, rollback_window, secrets, sign_in, sql,
+    access, api_tokens, approval, audit_integrity, cluster_certificate, credentials, identity_providers,
+    menu_links, news, pinning, plugins, rollback_window, secrets, sign_in, sql,
 };
 pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use collection::export::commands::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget};
@@ -171,8 +171,8 @@ pub use monitoring::queries::{AgentRow, GroupRow, ModuleFilter, ModulePattern, M
 pub use monitoring::self_monitoring::{BuiltInProblem, PastFailure, SelfMonitoringState, UndeliveredCount};
 pub use monitoring::undo::Undo;
 pub use monitoring::{
-    agent_contacts, availability, coverage, custom_fields, derived, incidents, problem_records, saved_graphs,
-    traps,
+    agent_contacts, availability, coverage, custom_fields, derived, exposed_secrets, incidents,
+    problem_records, saved_graphs, traps,
 };
 pub use recovery::discard_secrets::DiscardUnreadable;
 pub use recovery::restore::{NotificationOrigins, RestorePause, RestoredNotifications, ResumeAfterRestore};

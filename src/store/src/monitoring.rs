@@ -12,6 +12,7 @@ pub mod derived;
 pub(crate) mod downtimes;
 pub(crate) mod events;
 pub(crate) mod expiring;
+pub mod exposed_secrets;
 pub(crate) mod graphs;
 pub mod incidents;
 pub(crate) mod module_alerts;
@@ -38,6 +39,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     coverage::ENTITY,
     custom_fields::ENTITY,
     derived::ENTITY,
+    exposed_secrets::ENTITY,
     incidents::ENTITY,
     problem_records::ENTITY,
     saved_graphs::ENTITY,

@@ -220,6 +220,8 @@ pub(crate) const NO_TABLE: u16 = 1146;
 pub(crate) const NO_COLUMN: u16 = 1054;
 /// The account lacks a privilege on a table.
 pub(crate) const DENIED: u16 = 1142;
+/// MySQL does not let an ordinary account drop a view that a system account such as root has created.
+pub(crate) const PROTECTED_VIEW: u16 = 1227;
 pub(crate) const NO_VARIABLE: u16 = 1193;
 const PACKET_TOO_LARGE: u16 = 1153;
 const INCORRECT_VALUE: u16 = 1366;

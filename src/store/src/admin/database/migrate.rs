@@ -4,9 +4,9 @@ mod mysql;
 
 use crate::admin::{retention, rollback_window};
 use crate::db::dialect::{self, Dialect};
-use crate::db::error::{NO_DATABASE, number};
+use crate::db::error::{NO_DATABASE, PROTECTED_VIEW, number};
 use crate::{Endpoint, StoreError, boxed};
-use sqlx::migrate::{Migration, MigrationType, Migrator};
+use sqlx::migrate::{MigrateError, Migration, MigrationType, Migrator};
 use sqlx::mysql::MySqlConnection;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, SqlSafeStr};
 
@@ -42,6 +42,10 @@ const SCHEDULE_ENCRYPTION: &str =
 
 /// Nor has it any gaps in its data that an older version hid.
 const NO_INHERITED_GAPS: &str = "INSERT IGNORE INTO tconfig (token, value) VALUES ('inherited_gaps', '0 0')";
+
+/// Nor any secrets that an older version displayed.
+const NO_EXPOSED_SECRETS: &str =
+    "INSERT IGNORE INTO tconfig (token, value) VALUES ('exposed_secrets_reported', '1')";
 
 /// Finds a database that no service has used and whose setup is incomplete, however often its migration was interrupted.
 const IS_NEW: &str = "SELECT 1 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM tconfig WHERE token=?) \
@@ -182,7 +186,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema, dialect: Dialect) -> R
         .collect();
     let mut migrator = Migrator::with_migrations(list);
     migrator.set_locking(false);
-    migrator.run_direct(None, conn, false).await.map_err(|error| StoreError::Migrate(error.to_string()))?;
+    migrator.run_direct(None, conn, false).await.map_err(|error| explain(&error))?;
     if !schema.creates_partitions {
         return Ok(Migrated { from, to });
     }
@@ -190,7 +194,7 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema, dialect: Dialect) -> R
         retention::initialize(conn).await?;
         sqlx::query(SCHEDULE_ENCRYPTION).execute(&mut *conn).await?;
         sqlx::query(NO_INHERITED_GAPS).execute(&mut *conn).await?;
-        sqlx::query(crate::admin::exposed_secrets::RECORD).execute(&mut *conn).await?;
+        sqlx::query(NO_EXPOSED_SECRETS).execute(&mut *conn).await?;
         // This must be last, because it marks the setup as complete.
         rollback_window::skip(conn).await?;
     }
@@ -200,4 +204,15 @@ async fn run(conn: &mut MySqlConnection, schema: &Schema, dialect: Dialect) -> R
         sqlx::query_scalar("SELECT CAST(UNIX_TIMESTAMP() AS SIGNED)").fetch_one(&mut *conn).await?;
     retention::purge::months_ahead(conn, now).await?;
     Ok(Migrated { from, to })
+}
+
+fn explain(error: &MigrateError) -> StoreError {
+    StoreError::Migrate(match error {
+        MigrateError::ExecuteMigration(cause, _) if number(cause) == Some(PROTECTED_VIEW) => {
+            format!(
+                "{error}; run `elpis database migrate` with the account that migrated this database before"
+            )
+        }
+        _ => error.to_string(),
+    })
 }

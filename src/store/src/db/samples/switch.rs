@@ -5,7 +5,7 @@
 
 use super::{Layout, layout};
 use crate::db::ddl::alter;
-use crate::db::error::{LOCK_WAIT, NO_TABLE, number};
+use crate::db::error::{LOCK_WAIT, NO_TABLE, PROTECTED_VIEW, number};
 use crate::{Dialect, StoreError, boxed};
 use sqlx::Executor;
 use sqlx::mysql::MySqlConnection;
@@ -16,8 +16,6 @@ const MARIADB_ATTEMPTS: u32 = 50;
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Error numbers of a view that is missing or invalid, or whose definer has been dropped.
 const UNUSABLE_VIEW: [u16; 5] = [NO_TABLE, 1045, 1356, 1449, 1698];
-/// MySQL does not let an ordinary account drop a view that a system account such as root has created.
-const PROTECTED_VIEW: u16 = 1227;
 
 const LOCK: &str = "SELECT CAST(GET_LOCK(LEFT(CONCAT('elpis-samples:', DATABASE()), 64), 5) AS SIGNED)";
 const UNLOCK: &str = "DO RELEASE_LOCK(LEFT(CONCAT('elpis-samples:', DATABASE()), 64))";
