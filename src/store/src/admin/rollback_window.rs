@@ -30,6 +30,7 @@ pub const BLOCKS_VERSION: &str = "0.4.0";
 
 pub(crate) const LEVEL_TOKEN: &str = "format_level";
 const START_TOKEN: &str = "rollback_window_start";
+const CONFIRMED_TOKEN: &str = "rollback_window_confirmed";
 
 statements! {
     READ = "SELECT value FROM tconfig WHERE token=?";
@@ -52,6 +53,8 @@ pub enum WindowState {
     Open {
         /// Since when all nodes have run the new version, in Unix seconds.
         started_at: Option<i64>,
+        /// When this version last confirmed that it still runs; 0 = never.
+        confirmed_at: i64,
         /// Whether an earlier window has ended, so that samples are stored in blocks.
         has_blocks: bool,
     },
@@ -91,6 +94,7 @@ async fn read_state(c: &mut MySqlConnection) -> Result<WindowState, sqlx::Error>
     } else {
         WindowState::Open {
             started_at: read_number(c, START_TOKEN).await?,
+            confirmed_at: read_number(c, CONFIRMED_TOKEN).await?.unwrap_or(0),
             has_blocks: allowed == Layout::Blocks,
         }
     })
@@ -125,6 +129,8 @@ pub async fn switch_formats(admin: &Endpoint) -> Result<(), StoreError> {
 pub enum ChangeWindow {
     /// Starts the countdown.
     Start,
+    /// Records that this version still runs, without an event.
+    Confirm,
     /// Cancels the countdown.
     Reset,
     /// Ends the window permanently.
@@ -138,6 +144,9 @@ impl Command for ChangeWindow {
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<()>, TxAbort> {
         sqlx::query(LOCK).bind(START_TOKEN).execute(&mut *c).await?;
+        if matches!(self, ChangeWindow::Start | ChangeWindow::Confirm) {
+            write_number(c, CONFIRMED_TOKEN, Some(now)).await?;
+        }
         let (before, after, text) = match (self, read_state(c).await?) {
             (_, WindowState::Migrating) => {
                 let text = "the database schema is not up to date; see `elpis update`";
@@ -156,12 +165,15 @@ impl Command for ChangeWindow {
                 "waiting",
                 "The rollback window will start again, because a node was rolled back or the clock was set back".to_owned(),
             ),
-            (ChangeWindow::End, WindowState::Open { .. }) => {
+            (ChangeWindow::End, WindowState::Open { has_blocks, .. }) => {
                 write_number(c, LEVEL_TOKEN, Some(FORMAT_LEVEL.into())).await?;
-                let text = format!(
-                    "The rollback window has ended. Stored data is converted in the background, and versions before \
-                     {FORMAT_VERSION} can no longer be used"
-                );
+                let text = match has_blocks {
+                    true => format!("The rollback window has ended. Versions before {FORMAT_VERSION} can no longer be used"),
+                    false => format!(
+                        "The rollback window has ended. Stored data is converted in the background, and versions before \
+                         {FORMAT_VERSION} can no longer be used"
+                    ),
+                };
                 ("open", "ended", text)
             }
             _ => return Ok(Applied { output: (), affected: Vec::new() }),

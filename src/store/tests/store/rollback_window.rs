@@ -59,7 +59,7 @@ async fn the_previous_releases_window_allows_only_its_formats() {
     assert_eq!(db.rows(LAYOUT).await.unwrap(), ["blocks"]);
     assert_eq!(
         store.rollback_window().await.unwrap(),
-        WindowState::Open { started_at: None, has_blocks: true }
+        WindowState::Open { started_at: None, confirmed_at: 0, has_blocks: true }
     );
 
     db.execute(END_WINDOW).await.unwrap();

@@ -68,7 +68,7 @@ fn released_data_opens_and_responses_keep_their_fields() {
     assert_eq!(layout(), "blocks", "the release can still use the samples");
     dev.run(&["update", "finish", "--yes"]);
     assert_eq!(layout(), "packed");
-    assert_is_whole(&dev);
+    assert_checksums(&dev, &TABLE_CHECKSUMS[..1]);
 
     dev.run(&["secret", "decrypt", "--yes"]);
     dev.wait_until("the export target's token is decrypted", TIMEOUT, || {

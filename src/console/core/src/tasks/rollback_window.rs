@@ -34,9 +34,9 @@ async fn run_once(app: &App, db: &SystemDb, level: Option<u16>) -> Result<Next, 
     let Some(level) = level.filter(|_| app.db.can_write()) else { return Ok(Next::Interval) };
     match db.store.rollback_window().await? {
         WindowState::Migrating => return Ok(Next::Interval),
-        WindowState::Open { started_at, .. } => {
+        WindowState::Open { started_at, confirmed_at, .. } => {
             let clock = db.store.clock(app.now()).await?;
-            match plan::next_change(started_at, &nodes(app).await?, &clock) {
+            match plan::next_change(started_at, confirmed_at, &nodes(app).await?, &clock) {
                 Some(ChangeWindow::End) => {
                     execute_as_cluster(app, db, "update finish", &ChangeWindow::End).await?;
                     switch_formats(app).await?;

@@ -53,6 +53,15 @@ async fn the_window_restarts_after_a_rollback_and_ends_after_a_week() {
     assert_eq!(finish(&world, true).await.0, 409);
 
     expect_events(&world, FORMAT_LEVEL, "window has started", 2).await;
+
+    // The only node has run the previous version for a week.
+    world
+        .db
+        .execute("UPDATE tconfig SET value=value-7*86400 WHERE token LIKE 'rollback_window_%'")
+        .await
+        .unwrap();
+    expect_events(&world, FORMAT_LEVEL + 1, "window will start again", 2).await;
+    expect_events(&world, FORMAT_LEVEL, "window has started", 3).await;
     world
         .db
         .execute("UPDATE tconfig SET value=value-7*86400 WHERE token='rollback_window_start'")

@@ -8,6 +8,11 @@ use elpis_store::rollback_window::{ChangeWindow, FORMAT_LEVEL};
 /// rolled back.
 pub const ROLLBACK_WINDOW_S: i64 = 7 * 86_400;
 
+/// Seconds after which a running countdown is confirmed.
+const CONFIRM_AFTER_S: i64 = 3600;
+/// If the cluster has run this long without confirming it, all nodes had another version, so none could cancel it.
+const MAX_UNCONFIRMED_S: i64 = 2 * CONFIRM_AFTER_S;
+
 /// Whether all nodes support the new formats.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Nodes {
@@ -53,13 +58,17 @@ impl Nodes {
 /// Returns the change that is due in a window that has not ended.
 pub(super) fn next_change(
     started_at: Option<i64>,
+    confirmed_at: i64,
     nodes: &Nodes,
     clock: &ClockHistory,
 ) -> Option<ChangeWindow> {
+    let unconfirmed_s = clock.running_time_since(confirmed_at);
     match (started_at, nodes) {
+        (Some(_), _) if unconfirmed_s > MAX_UNCONFIRMED_S => Some(ChangeWindow::Reset),
         (Some(_), Nodes::Outdated) => Some(ChangeWindow::Reset),
         (Some(at), _) if at > clock.now() + TOLERANCE_S => Some(ChangeWindow::Reset),
         (Some(at), Nodes::Updated) if seconds_left(at, clock) == 0 => Some(ChangeWindow::End),
+        (Some(_), _) if unconfirmed_s > CONFIRM_AFTER_S => Some(ChangeWindow::Confirm),
         (None, Nodes::Updated) => Some(ChangeWindow::Start),
         _ => None,
     }
@@ -90,7 +99,14 @@ mod tests {
             (Some(week_ago), Nodes::Outdated, Some(ChangeWindow::Reset)),
             (Some(NOW + 3600), Nodes::Updated, Some(ChangeWindow::Reset)),
         ] {
-            assert_eq!(next_change(started_at, &nodes, &clock), expected, "{started_at:?} {nodes:?}");
+            assert_eq!(next_change(started_at, NOW, &nodes, &clock), expected, "{started_at:?} {nodes:?}");
+        }
+        for (started_at, confirmed_at, expected) in [
+            (NOW - 86_400, NOW - CONFIRM_AFTER_S - 1, ChangeWindow::Confirm),
+            (week_ago, NOW - MAX_UNCONFIRMED_S - 1, ChangeWindow::Reset),
+            (week_ago, 0, ChangeWindow::Reset),
+        ] {
+            assert_eq!(next_change(Some(started_at), confirmed_at, &Nodes::Updated, &clock), Some(expected));
         }
         let jumped = clock.observe(NOW + 100).observe(NOW * 2).observe(NOW * 2 + 20);
         assert_eq!(seconds_left(NOW + 10, &jumped), ROLLBACK_WINDOW_S - 110);
