@@ -128,11 +128,15 @@ impl DatabaseDir {
     /// tablespace grows by 8 MiB instead of 64 MiB, because every seed transfers all of it. `disk` is the
     /// disk size in bytes, or 0 if unknown.
     ///
+    /// The redo log is as large as the buffer pool if the disk allows, because every page that keeps changing is written
+    /// once per cycle of that log.
+    ///
     /// The binary log cache holds a data server's batch, which would otherwise pass through a temporary file.
     /// The limit on prepared statements lets every connection fill the store's cache of 200.
     fn render_config(&self, memory_mib: u32, disk: u64) -> String {
         let (data, tmp) = (self.data_dir(), self.path("tmp"));
-        let redo_mib = (memory_mib / 4).clamp(48, 1024);
+        let pool_mib = u64::from(memory_mib);
+        let redo_mib = ((disk / 40) >> 20).clamp(pool_mib / 4, pool_mib).clamp(48, 1024);
         let log_mib = if disk == 0 { 256 } else { ((disk / 40) >> 20).clamp(16, 256) };
         // Apply transactions on many threads, because each commit waits for the disk.
         let threads = std::thread::available_parallelism().map_or(8, |count| (count.get() * 4).clamp(8, 32));
