@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 const MAX_RULES: usize = 100;
 const MAX_NAME_CHARS: usize = 150;
+const USUAL_NAME_BYTES: usize = 64;
 /// The part of a label's value that replaces a placeholder.
 const MAX_LABEL_CHARS: usize = 500;
 const MAX_UNIT_CHARS: usize = 20;
@@ -169,13 +170,13 @@ impl Rule {
 
     /// Returns the description of the series with these labels.
     pub(crate) fn description_for(&self, labels: &Labels<'_>) -> String {
-        let (text, _) = fill(&self.description, labels);
+        let (text, _) = fill(String::new(), &self.description, labels);
         text.replace(char::is_control, " ").chars().take(MAX_DESCRIPTION_CHARS).collect()
     }
 
     /// Returns the name of the series with these labels.
     pub(crate) fn name_for(&self, labels: &Labels<'_>, work: &mut Work<'_>) -> Result<String, Failure> {
-        let (mut name, has_placeholder) = fill(&self.name, labels);
+        let (mut name, has_placeholder) = fill(String::with_capacity(USUAL_NAME_BYTES), &self.name, labels);
         if self.name.is_empty() {
             name.push_str(match &self.expression {
                 Expr::Selector(selector) => &selector.metric,
@@ -184,11 +185,15 @@ impl Rule {
         }
         // Without a placeholder, several series would have one name.
         if !has_placeholder && !labels.is_empty() && (self.name.is_empty() || !self.has_one_series(labels)) {
-            let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}=\"{value}\"")).collect();
-            name = format!("{name}{{{}}}", pairs.join(","));
+            for (index, (key, value)) in labels.iter().enumerate() {
+                name.extend([if index == 0 { "{" } else { "," }, key, "=\"", value, "\""]);
+            }
+            name.push('}');
         }
         work.charge(NAME_UNITS + NAME_BYTE_UNITS * (self.name.len() + name.len()))?;
-        Ok(shorten(name.replace(char::is_control, " ").trim()))
+        let is_clean =
+            name.len() <= MAX_NAME_CHARS && name.trim() == name && !name.contains(char::is_control);
+        Ok(if is_clean { name } else { shorten(name.replace(char::is_control, " ").trim()) })
     }
 
     /// Returns whether the expression fixes the value of each of these labels.
@@ -226,9 +231,9 @@ impl Rule {
     }
 }
 
-/// Replaces each `{LABEL}` with that label's value. Also returns whether there was one.
-fn fill(pattern: &str, labels: &Labels<'_>) -> (String, bool) {
-    let (mut text, mut rest) = (String::new(), pattern);
+/// Appends a pattern to the text, with each `{LABEL}` replaced by that label's value. Also returns whether there was one.
+fn fill(mut text: String, pattern: &str, labels: &Labels<'_>) -> (String, bool) {
+    let mut rest = pattern;
     while let Some((before, (key, after))) =
         rest.split_once('{').and_then(|(before, inner)| Some((before, inner.split_once('}')?)))
     {

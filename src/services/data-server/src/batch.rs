@@ -81,6 +81,7 @@ impl BatchBuilder {
     pub fn reserve_like(&mut self, previous: &BatchBuilder) {
         self.rows.reserve(previous.rows.len());
         self.ordinals.reserve(previous.ordinals.len());
+        self.states.reserve_like(&previous.states);
     }
 
     /// Returns the number of values added, which limits the size of a batch.

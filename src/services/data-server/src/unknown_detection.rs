@@ -117,7 +117,9 @@ impl UnknownDetector {
                     module.state.missing_data(),
                     Some(MissingData::Dismissed | MissingData::Retired)
                 );
-                if has_ended && module.state.status == Status::NotInit {
+                let is_current_series = module.settings.module_type == ModuleType::SERIES
+                    && series_deadline((&cached.agent, &module.settings, &module.state), ctx) >= ctx.now;
+                if is_current_series || (has_ended && module.state.status == Status::NotInit) {
                     continue;
                 }
                 // After a takeover, each module gets one interval to report.
@@ -259,6 +261,12 @@ fn scrapes(cached: &CachedAgent) -> Vec<Scrape> {
         .collect()
 }
 
+/// Returns when a series times out. `ignore_unknown` does not apply, or a vanished series would keep its status forever.
+fn series_deadline((agent, module, state): (&Agent, &Module, &ModuleState), ctx: &Context<'_>) -> i64 {
+    let interval_s = state.current_interval.max(effective_interval(agent, module));
+    state.utimestamp + i64::from(ctx.settings.unknown_interval) * i64::from(interval_s)
+}
+
 /// Handles a series that has had no value up to its `horizon`.
 fn time_out_series(
     subject @ (agent, module, state): (&Agent, &Module, &ModuleState),
@@ -266,9 +274,7 @@ fn time_out_series(
     horizon: i64,
     ctx: &Context<'_>,
 ) -> Option<Outcome> {
-    // `ignore_unknown` does not apply, or a vanished series would keep its status forever.
-    let interval_s = state.current_interval.max(effective_interval(agent, module));
-    let deadline = state.utimestamp + i64::from(ctx.settings.unknown_interval) * i64::from(interval_s);
+    let deadline = series_deadline(subject, ctx);
     if agent.disabled || module.disabled || deadline >= horizon {
         return None;
     }

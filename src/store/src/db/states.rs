@@ -199,6 +199,11 @@ impl States {
         self.rows.len() + self.values.len()
     }
 
+    /// Reserves space for as many changed values as another batch has.
+    pub fn reserve_like(&mut self, previous: &States) {
+        self.values.reserve(previous.values.len());
+    }
+
     /// Saves a state whose own row changed.
     pub fn save(&mut self, agent: AgentId, module: ModuleId, state: ModuleState) {
         self.values.remove(&module);

@@ -22,6 +22,7 @@ use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
 use elpis_monitor::{Module, ModuleId, ModuleType, Reading, normalize_name, process_polled};
 use elpis_store::LimitKind;
 pub(super) use room::limit_new_modules;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Maximum number of checks whose values wait for their modules. Further checks try again with their next result.
@@ -189,13 +190,12 @@ impl Evaluation {
         }
         let agent = self.cache.get_mut(id)?;
         let check = agent.modules.get(agent.module_index(check)?)?.settings.clone();
-        let names = agent.modules.iter().map(|cached| normalize_name(&cached.settings.name));
-        let indexes: HashMap<String, usize> = names.zip(0..).collect();
+        let names = agent.modules.iter().map(|cached| cached.settings.name.as_str());
+        let indexes = find_modules(names, &check.name, metrics.iter().map(FurtherValue::label));
         let (ctx, now_ms) = self.env.current_context();
         let mut missing = Vec::new();
-        for metric in metrics {
-            let Some(&index) = indexes.get(&normalize_name(&metric_module_name(&check.name, metric.label())))
-            else {
+        for (metric, index) in metrics.into_iter().zip(indexes) {
+            let Some(index) = index else {
                 missing.extend(Some(metric).filter(FurtherValue::is_defined));
                 continue;
             };
@@ -251,5 +251,34 @@ impl Evaluation {
             }
         }
         Some(missing)
+    }
+}
+
+/// Returns the index of each label's module among the `names`. They ignore case, but nearly all match exactly, which is far
+/// cheaper to find.
+fn find_modules<'a>(
+    names: impl ExactSizeIterator<Item = &'a str> + Clone,
+    check: &str,
+    labels: impl Iterator<Item = &'a str>,
+) -> Vec<Option<usize>> {
+    let prefix = metric_module_name(check, "");
+    let mut exact = HashMap::with_capacity(names.len());
+    exact.extend(
+        names.clone().zip(0..).filter_map(|(name, index)| Some((name.strip_prefix(&prefix)?, index))),
+    );
+    let normalized = LazyCell::new(|| names.map(normalize_name).zip(0..).collect::<HashMap<_, usize>>());
+    let find_normalized = |label| normalized.get(&normalize_name(&metric_module_name(check, label))).copied();
+    labels.map(|label| exact.get(label).copied().or_else(|| find_normalized(label))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_finds_its_module_in_any_case() {
+        let names = ["Web", "Web: time", "WEB: Size", "Mail: queue"];
+        let found = find_modules(names.into_iter(), "Web", ["time", "size", "TIME", "queue"].into_iter());
+        assert_eq!(found, [Some(1), Some(2), Some(1), None]);
     }
 }
