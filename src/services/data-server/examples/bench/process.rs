@@ -84,7 +84,7 @@ pub(crate) struct Usage {
     pub(crate) exited: usize,
 }
 
-/// The counters of the processes whose arguments name a path in a directory, by process ID.
+/// The counters of the processes whose arguments name a directory or a path in it, by process ID.
 pub(crate) struct Snapshot(BTreeMap<u32, Counters>);
 
 struct Counters {
@@ -96,10 +96,11 @@ struct Counters {
 
 impl Snapshot {
     pub(crate) fn take(dir: &Path) -> Snapshot {
-        let prefix = format!("{}/", dir.display());
+        let mentions = ['/', '\0'].map(|end| format!("{}{end}", dir.display()));
         let read = |id: u32| {
             let line = std::fs::read_to_string(format!("/proc/{id}/cmdline")).ok()?;
-            let (program, arguments) = line.split_once('\0').filter(|_| line.contains(&prefix))?;
+            let (program, arguments) =
+                line.split_once('\0').filter(|_| mentions.iter().any(|one| line.contains(one)))?;
             let service = arguments.split('\0').next().filter(|first| !first.starts_with('-'));
             let (_, cpu) = CpuUsage::read(id)?;
             let counters = Counters {
