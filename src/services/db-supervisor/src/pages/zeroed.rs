@@ -46,7 +46,7 @@ const LIST_SPACES: &str =
 /// A page that has been written has 0 or 1 instead of a log sequence number.
 const LIST_UNWRITTEN: &str = "SELECT SPACE AS id, PAGE_NUMBER AS page FROM information_schema.INNODB_BUFFER_PAGE \
     WHERE OLDEST_MODIFICATION>1";
-/// Returns when all earlier changes are written. `mariadb-backup` starts with the same statement.
+/// Returns when all earlier changes are written.
 const WRITE_PAGES: &str = "SET GLOBAL innodb_log_checkpoint_now=ON";
 
 /// The numbers of pages, by their file's path within the data directory.
