@@ -11,7 +11,7 @@ use crate::rule::{ModuleDefaults, Rule};
 use crate::template::Template;
 use crate::work::{Failure, Work};
 use serde::{Deserialize, Serialize};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::AtomicBool;
 
 /// Maximum number of values of one scrape.
@@ -125,7 +125,8 @@ pub fn scrape(
     }));
     // This fails only if the scrape is stopped, which is noticed below.
     let collectors = Collectors::read(&mut evaluator).unwrap_or_default();
-    let (mut names, mut duplicates, mut omitted) = (HashSet::new(), HashSet::new(), 0);
+    // Each name in lower case, with the position of the last rule that had it.
+    let (mut names, mut duplicates, mut omitted) = (HashMap::new(), HashSet::new(), 0);
     for (position, (rule, filter)) in rules.into_iter().enumerate() {
         let (found, named, unmet) = match apply_rule(&mut evaluator, (position, rule), filter) {
             Ok(applied) => applied,
@@ -177,16 +178,20 @@ pub fn scrape(
             defaults: ModuleDefaults::default(),
             traits: traits_of(point),
         }));
-        let (mut own_names, mut repeated) = (HashSet::new(), None);
+        let (mut repeated, expected) = (None, named.len().min(MAX_VALUES - result.series.len()));
+        names.reserve(expected);
+        result.series.reserve(expected);
         for (name, labels, point @ Point { value, .. }) in named {
             absences.add_series((rule, filter.is_some()), &name, value);
             // The names of modules ignore case. Of two rules with one name, the later is a fallback.
             let key = name.to_lowercase();
             if result.series.len() == MAX_VALUES {
-                omitted += usize::from(!names.contains(&key));
-            } else if !own_names.insert(key.clone()) {
-                repeated = Some(name);
-            } else if names.insert(key) {
+                omitted += usize::from(!names.contains_key(&key));
+            } else if let Some(earlier) = names.insert(key, position) {
+                if earlier == position {
+                    repeated = Some(name);
+                }
+            } else {
                 let value = value.map(|value| if is_exact { value } else { round(value) });
                 let traits = SeriesTraits { description: rule.description_for(&labels), ..traits_of(point) };
                 result.series.push(Series { name, value, defaults: defaults.clone(), traits });
@@ -201,7 +206,7 @@ pub fn scrape(
         return Err("the evaluation was stopped".to_owned());
     }
     // Another series or a later rule may have a value for the module, even one that the limit has omitted.
-    result.unmet.retain(|one| omitted == 0 && names.insert(one.name.to_lowercase()));
+    result.unmet.retain(|one| omitted == 0 && names.insert(one.name.to_lowercase(), 0).is_none());
     if omitted > 0 {
         let advice =
             if selection.template.is_some() { "set template_filter" } else { "select fewer, or sum them" };
