@@ -100,6 +100,45 @@ fn an_aggregate_keeps_its_problem_while_a_series_is_missing_even_across_a_restar
 }
 
 #[test]
+fn a_condition_recovers_when_it_is_no_longer_met_but_not_when_its_series_vanish() {
+    let dev = DevCluster::up(&["--nodes", "1"]);
+    let errors = |second: &str| format!("errors{{id=\"a\"}} 0\n{second}");
+    let (port, text) = serve(&errors("errors{id=\"b\"} 5\n"));
+    let webhook = add_webhook_rule(&dev, &["--agents", "host", "--when", "below 9", "--modules", "C: *"]);
+    let rules =
+        "select 'sum(errors > 0) as Sum critical 1..' select 'errors > 0 as {id} critical 1.. short-lived'";
+    let definition = format!("metrics 127.0.0.1:{port} {rules}");
+    dev.run(&["check", "add", &definition, "--agent", "host", "--name", "C", "--interval", "2s"]);
+    let wait = |module, start| wait_for_state(&dev, "host", module, start);
+    let wait_for_notifications = |count| {
+        dev.wait_until("the notifications", std::time::Duration::from_secs(60), || {
+            notified(&webhook).as_array().unwrap().len() >= count
+        });
+    };
+    wait_for_notifications(2);
+    *text.lock().unwrap() = errors("errors{id=\"b\"} 0\n");
+    wait_for_notifications(4);
+    for module in ["C: Sum", "C: b"] {
+        wait(module, "4||No value: the series does not meet");
+        let problem = &dev.json(&["problem", "show", &format!("host/{module}")])["problem"];
+        assert!(problem["ended"].is_i64() && problem["resolution"] == "", "{problem}");
+    }
+    let all = notified(&webhook);
+    assert!(all.as_array().unwrap()[2..].iter().all(|one| one["resolution"] == ""), "{all}");
+    let recoveries =
+        "SELECT COUNT(*) FROM elpis.tevent WHERE event_type='going_down_normal' AND event LIKE '%C: %'";
+    assert_eq!(dev.count(recoveries), 2);
+
+    *text.lock().unwrap() = errors("errors{id=\"b\"} 5\n");
+    wait("C: Sum", "1|5");
+    *text.lock().unwrap() = errors("");
+    wait("C: Sum", "3|5.00000|No longer reported");
+    wait("C: b", "4||Removed");
+    let shown = dev.run(&["problem", "show", "host/C: Sum"]);
+    assert!(shown.contains("Now unknown: No longer reported"), "{shown}");
+}
+
+#[test]
 fn ended_series_make_room_for_new_ones() {
     let dev = DevCluster::up(&["--nodes", "1"]);
     let deployment =

@@ -33,6 +33,8 @@ pub enum MissingData {
     Retired,
     /// A short-lived series, such as a container's, has ended. It is deleted unless it returns.
     Removed,
+    /// A series exists, but does not meet its rule's condition, so it has no problem. It is deleted unless it does again.
+    Unmet,
     /// The check that feeds the module fails, and is the problem.
     SourceFailed,
     /// The value is undefined in this interval, such as a ratio without requests.
@@ -47,7 +49,7 @@ pub enum MissingData {
 
 impl MissingData {
     /// All reasons.
-    pub const ALL: [MissingData; 14] = [
+    pub const ALL: [MissingData; 15] = [
         MissingData::NoLongerReported,
         MissingData::NoFirstValue,
         MissingData::Interrupted,
@@ -57,6 +59,7 @@ impl MissingData {
         MissingData::Unreliable,
         MissingData::Retired,
         MissingData::Removed,
+        MissingData::Unmet,
         MissingData::SourceFailed,
         MissingData::Undefined,
         MissingData::Imported,
@@ -76,6 +79,7 @@ impl MissingData {
             MissingData::Unreliable => "unreliable",
             MissingData::Retired => "retired",
             MissingData::Removed => "removed",
+            MissingData::Unmet => "unmet",
             MissingData::SourceFailed => "source_failed",
             MissingData::Undefined => "undefined",
             MissingData::Imported => "imported",
@@ -96,6 +100,7 @@ impl MissingData {
             MissingData::Unreliable => "Unreliable target",
             MissingData::Retired => "Retired: no check collects this series any more",
             MissingData::Removed => "Removed: this short-lived series has ended",
+            MissingData::Unmet => "No value: the series does not meet the condition of its rule",
             MissingData::SourceFailed => {
                 "Not measured: the check that collects this series fails or is disabled"
             }
@@ -132,7 +137,7 @@ impl MissingData {
         match self {
             NoLongerReported | NoFirstValue | Interrupted => Some(Status::Unknown),
             NoSeries | LimitReached | Discarded | Unreliable => Some(Status::Warning),
-            Retired | Removed | SourceFailed | Undefined | Imported | SafeMode | Dismissed => None,
+            Retired | Removed | Unmet | SourceFailed | Undefined | Imported | SafeMode | Dismissed => None,
         }
     }
 }

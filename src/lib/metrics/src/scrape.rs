@@ -165,7 +165,7 @@ pub fn scrape(
             continue;
         }
         let traits_of = |Point { members, state, .. }| SeriesTraits {
-            is_short_lived: rule.is_short_lived || state == State::Unmet,
+            is_short_lived: rule.is_short_lived,
             description: String::new(),
             members: if rule.is_short_lived || rule.is_changing { 0 } else { members },
             has_lazy_members,
@@ -225,16 +225,20 @@ type Named<'a> = (String, Labels<'a>, Point);
 fn divide<'a>(
     evaluator: &mut Evaluator<'a>,
     (position, rule): (usize, &Rule),
-    vector: Vector<'a>,
+    mut vector: Vector<'a>,
 ) -> (Vector<'a>, Vector<'a>) {
     if !rule.expression.is_condition() {
         return (vector, Vector::new());
     }
     let Evaluator { counters, trace, .. } = evaluator;
+    if rule.is_short_lived {
+        let empty = vector.values_mut().filter(|point| point.state == State::Empty);
+        empty.for_each(|point| point.state = State::Unmet);
+    }
     let has_few = vector.len() <= MAX_COUNTED_GROUPS;
     let reported = vector.into_iter().filter(|(labels, point)| {
         let is_met = point.state == State::Met;
-        if rule.is_short_lived || !rule.unmonitored.is_empty() {
+        if !rule.unmonitored.is_empty() {
             return is_met;
         }
         let is_recent = counters.record_match(position, labels, is_met && point.value.is_some());

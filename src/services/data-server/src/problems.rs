@@ -159,15 +159,17 @@ fn transition(
         return may_be_open
             .then_some((Recorded::Disabled, ProblemChange::Ended { at: now, now, resolution }));
     }
-    let has_sample_time = is_sample && state.timestamp > now - MAX_SAMPLE_AGE_S;
+    // A module that has lost its status still has the time of its last value.
+    let has_sample_time = is_sample && status != Status::NotInit && state.timestamp > now - MAX_SAMPLE_AGE_S;
     let at = if has_sample_time { state.timestamp.min(now) } else { now };
     if !is_failing(status) && alert_since.is_none() {
         let is_stale = || state.utimestamp + i64::from(effective_interval(&owner.agent, module)) < now;
         let resolution = match status {
-            Status::NotInit if state.missing_data() == Some(MissingData::Removed) => {
-                resolution::SERIES_REMOVED
-            }
-            Status::NotInit => "the module no longer has a value",
+            Status::NotInit => match state.missing_data() {
+                Some(MissingData::Removed) => resolution::SERIES_REMOVED,
+                Some(MissingData::Unmet) => "",
+                _ => "the module no longer has a value",
+            },
             _ if !is_sample && module.expects_no_value() && is_stale() => resolution::EXPIRED,
             _ => "",
         };

@@ -308,11 +308,12 @@ async fn samples_are_purged_during_the_rollback_window() {
 
 #[tokio::test]
 async fn only_series_that_retired_a_month_ago_are_deleted() {
-    let [retired, removed] = elpis_monitor::check::metrics::ENDED.map(elpis_monitor::MissingData::label);
+    let [retired, removed, unmet] =
+        elpis_monitor::check::metrics::ENDED.map(elpis_monitor::MissingData::label);
     let (db, store, _, job) = setup().await;
     db.execute("UPDATE tagent_module SET id_type_module=82 WHERE id_agent_module<4").await.unwrap();
     for (module, agent, days, remark) in
-        [(1, 1, 31, retired), (2, 1, 29, removed), (3, 2, 31, "Not measured"), (4, 2, 31, retired)]
+        [(1, 1, 31, unmet), (2, 1, 29, removed), (3, 2, 31, "Not measured"), (4, 2, 31, retired)]
     {
         let since = NOW - days * DAY;
         let state = format!(

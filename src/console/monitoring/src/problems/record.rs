@@ -18,7 +18,10 @@ use elpis_console_core::lookup;
 use elpis_console_core::ui::{ErrorPage, View, ellipsize, flash};
 use elpis_i18n::tr;
 use elpis_store::problem_records::{AddProblemNote, ProblemRecord, RecordFilter, RecordKey};
-use elpis_store::{ModuleFilter, ModuleRow, ScopedStore};
+use elpis_store::{ModuleFilter, ModuleRow, Problem, ScopedStore};
+
+/// The maximum number of an agent's open problems among which that of a record is looked for.
+const MAX_OPEN: u32 = 1_000;
 
 pub(super) fn duration(record: &ProblemRecord, now: i64) -> i64 {
     (record.ended.unwrap_or(now) - record.key.began).max(0)
@@ -74,13 +77,14 @@ async fn find(store: &ScopedStore, reference: &str) -> Result<Option<ProblemReco
         .pop())
 }
 
-/// Loads the details of a record, and the modules of its agent. A service has those of its members instead.
+/// Loads the details of a record, the modules of its agent, and its entry in the problem list. A service has the modules of its
+/// members instead.
 async fn load(
     caller: &Caller,
     store: &ScopedStore,
     record: &ProblemRecord,
     now: i64,
-) -> Result<(ProblemDetail, Vec<ModuleRow>), ApiError> {
+) -> Result<(ProblemDetail, Vec<ModuleRow>, Option<Problem>), ApiError> {
     let modules = match record.is_service {
         true => Box::pin(changes::service_modules(store, record.key.module, now)).await?,
         false => {
@@ -91,7 +95,16 @@ async fn load(
         Box::pin(timeline::load(store, record, &modules)),
         Box::pin(changes::load(caller, store, record, &modules, now))
     )?;
-    Ok((ProblemDetail { problem: to_record(record, now), timeline, changes }, modules))
+    let key = record.key;
+    let problems = match record.ended {
+        None => store.agent_problems(key.agent, now, MAX_OPEN).await?.problems,
+        Some(_) => Vec::new(),
+    };
+    let open = problems.into_iter().find(|one| one.record == Some(key) || one.modules.contains(&key.module));
+    let (current_status, current_cause) =
+        open.as_ref().map(|one| (one.status_name().to_owned(), Description::of_open(one).cause)).unzip();
+    let problem = to_record(record, now);
+    Ok((ProblemDetail { problem, timeline, changes, current_status, current_cause }, modules, open))
 }
 
 pub(super) async fn show(caller: Caller, Path(reference): Path<String>) -> ApiResult {

@@ -28,6 +28,8 @@ pub struct Inventory<'a> {
     pub marks: HashMap<(Object, Mark), i64>,
     /// The modules whose settings an update has given another effect.
     pub changes: HashMap<ModuleId, Change>,
+    /// While customers are separated, the names of the identity providers that have a mapping without a group.
+    pub open_providers: Vec<String>,
     /// The time [`super::LONG_DAYS`] ago.
     pub long_ago: i64,
     /// Cluster time.
@@ -137,7 +139,7 @@ impl ModuleFacts<'_> {
                 reason @ (NoLongerReported | NoFirstValue | NoSeries | LimitReached | Discarded | Retired
                 | Imported | Dismissed),
             ) => Some(reason),
-            Some(Interrupted | Unreliable | Removed | SourceFailed | Undefined | SafeMode) => None,
+            Some(Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode) => None,
             None if self.status != Status::NotInit => None,
             None => {
                 // A counter needs two readings, and an asynchronous module waits for something to happen.

@@ -57,6 +57,7 @@ fn healthy() -> Inventory<'static> {
         limits: Vec::new(),
         marks: Default::default(),
         changes: Default::default(),
+        open_providers: Vec::new(),
         long_ago: NOW - 7 * DAY,
         now: NOW,
         zone: TimeZone::UTC,
@@ -213,7 +214,7 @@ fn lists_missing_data_that_lasts() {
         use MissingData::*;
         let expected = match reason {
             LimitReached => Some(GapKind::LimitReached),
-            Interrupted | Unreliable | Removed | SourceFailed | Undefined | SafeMode => None,
+            Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode => None,
             _ => Some(GapKind::NoValue),
         };
         assert_eq!(kinds("exporter_data", reason.label()), Vec::from_iter(expected), "{reason:?}");

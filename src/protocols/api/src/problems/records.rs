@@ -83,6 +83,10 @@ pub struct ProblemDetail {
     pub timeline: Vec<ProblemStep>,
     /// What else changed on the agent when the problem began.
     pub changes: RelatedChanges,
+    /// The status that the problem list shows now; null = it is not listed, as after its end.
+    pub current_status: Option<String>,
+    /// The cause that it shows, for people.
+    pub current_cause: Option<String>,
 }
 
 /// An entry of a problem's timeline, or a configuration change.

@@ -228,10 +228,13 @@ impl Evaluation {
                     };
                     let subject = (&agent.agent, &module, &cached.state);
                     let outcome = match traits.is_unmet {
-                        true => record_unmet_series(presence, subject, &ctx),
+                        true => record_unmet_series(presence, subject, slot, &ctx),
                         false => Some(record_series(presence, subject, slot, &ctx)),
                     };
-                    let Some(outcome) = outcome else { continue };
+                    let Some(outcome) = outcome else {
+                        cached.state.utimestamp = ctx.now;
+                        continue;
+                    };
                     (None, outcome)
                 }
                 // A rate needs another scrape. Its series still exists, so it must not time out.

@@ -18,7 +18,8 @@ const BATCH_SIZE: u32 = 500;
 
 pub(crate) const RETIRED_BEFORE: &str = "SELECT s.id_agent_module FROM tmodule_state s STRAIGHT_JOIN tagent_module m \
     ON m.id_agent_module=s.id_agent_module WHERE s.status=4 AND s.last_status_change<? \
-    AND (INSTR(s.last_error, ?)=1 OR INSTR(s.last_error, ?)=1) AND m.id_type_module=? AND m.delete_pending=0 LIMIT ?";
+    AND (INSTR(s.last_error, ?)=1 OR INSTR(s.last_error, ?)=1 OR INSTR(s.last_error, ?)=1) \
+    AND m.id_type_module=? AND m.delete_pending=0 LIMIT ?";
 
 statements! {
     WITHOUT_STATUS = "SELECT s.id_agent_module, s.id_agent FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -50,8 +51,9 @@ impl Store {
         now: i64,
     ) -> Result<bool, CommitError> {
         Ok(fenced!(self, w, "deleting retired series", |c| {
-            let [retired, removed] = ENDED.map(MissingData::label);
-            let query = sqlx::query_scalar(RETIRED_BEFORE).bind(cutoff).bind(retired).bind(removed);
+            let [retired, removed, unmet] = ENDED.map(MissingData::label);
+            let query =
+                sqlx::query_scalar(RETIRED_BEFORE).bind(cutoff).bind(retired).bind(removed).bind(unmet);
             let ids: Vec<u32> =
                 query.bind(ModuleType::SERIES.id()).bind(BATCH_SIZE).fetch_all(&mut *c).await?;
             let modules: Vec<ModuleId> = ids.into_iter().map(ModuleId).collect();

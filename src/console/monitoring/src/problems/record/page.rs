@@ -25,8 +25,6 @@ use maud::Html;
 
 /// The number of deviating modules that get a graph.
 const MAX_GRAPHS: usize = 2;
-/// The number of an agent's open problems among which the record's is looked up.
-const MAX_OPEN: u32 = 1_000;
 
 /// Returns the time that the graphs show: the problem, with enough around it to compare.
 fn graph_span(record: &ProblemRecord, now: i64) -> (i64, i64) {
@@ -48,12 +46,8 @@ pub(crate) async fn show(
         return Ok(Redirect::to(&subject_url(key.agent, key.module)).into_response());
     };
     let key = record.key;
-    let (detail, modules) = Box::pin(load(&view.caller, &store, &record, view.now)).await?;
-    let problems = match record.ended {
-        None => store.agent_problems(key.agent, view.now, MAX_OPEN).await?.problems,
-        Some(_) => Vec::new(),
-    };
-    let open = problems.iter().find(|one| one.record == Some(key) || one.modules.contains(&key.module));
+    let (detail, modules, open) = Box::pin(load(&view.caller, &store, &record, view.now)).await?;
+    let open = open.as_ref();
     let host =
         (!record.agent_name.starts_with(SERVICES_AGENT_PREFIX)).then_some((key.agent, record.group_id));
     let connect = Box::pin(ConnectButtons::load(&view, &store, Vec::from_iter(host))).await?;
@@ -86,7 +80,7 @@ pub(crate) async fn show(
         }
         section.pad {
             h2 { "Timeline" }
-            (steps(&view, &detail.timeline, record.severity()))
+            (steps(&view, &detail.timeline, &record))
             @if view.may_in(&NOTE, record.group_id) {
                 form.problem-note method="post" action={(record_url(key)) "/notes"} {
                     (view.csrf())
@@ -176,9 +170,10 @@ fn changes(view: &View, changes: &RelatedChanges, range: &TimeRange) -> Html {
     }
 }
 
-fn steps(view: &View, timeline: &[ProblemStep], status: &str) -> Html {
+fn steps(view: &View, timeline: &[ProblemStep], record: &ProblemRecord) -> Html {
+    let end = if record.resolution.is_empty() { "normal" } else { "unknown" };
     html! { ol.steps { @for step in timeline {
-        @let class = [("began", status), ("ended", "normal")].into_iter().find(|(kind, _)| *kind == step.kind);
+        @let class = [("began", record.severity()), ("ended", end)].into_iter().find(|(kind, _)| *kind == step.kind);
         li class=[class.map(|(_, class)| class)] {
             (ellipsize(&step.text, 400))
             @if !step.detail.is_empty() { ": " (step.detail) }

@@ -1,12 +1,15 @@
 //! The life of a series' module: its values, and what it becomes when they stop (docs/how-to/exporters.md).
 
 use super::Extent;
+use crate::event::status_change_event;
 use crate::process::{build_outcome, turn_unknown};
 use crate::self_monitoring::Observation;
-use crate::{Agent, Context, FlipFlop, MissingData, Module, ModuleState, Outcome, Status};
+use crate::{
+    Agent, Context, FlipFlop, MissingData, Module, ModuleState, Outcome, Status, effective_interval,
+};
 
 /// The reasons of the series that are deleted unless they return.
-pub const ENDED: [MissingData; 2] = [MissingData::Retired, MissingData::Removed];
+pub const ENDED: [MissingData; 3] = [MissingData::Retired, MissingData::Removed, MissingData::Unmet];
 /// The days after which such a series is deleted.
 pub const RETIRED_DAYS: u32 = 30;
 /// For how long the problem of a sum of rates waits for counters that have vanished.
@@ -39,16 +42,17 @@ pub struct Presence {
 }
 
 /// Applies the value of a series that was scraped for `slot`. An aggregate recovers only with as many members as it has had
-/// during its problem, because the one that is missing may be the cause. Lazy members may never return, so that wait ends.
+/// during its problem, because the one that is missing may be the cause. Lazy members may never return, so after a wait
+/// they count as short-lived ones that have ended.
 pub fn record_series(
     presence @ Presence { value, members, .. }: Presence,
-    subject @ (agent, module, state): (&Agent, &Module, &ModuleState),
+    subject @ (_, _, state): (&Agent, &Module, &ModuleState),
     slot: i64,
     ctx: &Context<'_>,
 ) -> Outcome {
     let mut outcome = apply_value(value, subject, slot, ctx);
     let (before, has_vanished) = (stored_members(state), has_vanished(state));
-    let mut needed = needed_members(presence, state);
+    let needed = needed_members(presence, state);
     // A ratio without requests must not restart the wait.
     let is_idle = has_vanished && !value.is_finite();
     if members < needed && (is_idle || outcome.state.last_status == Status::Normal) {
@@ -58,12 +62,7 @@ pub fn record_series(
         if is_idle || !has_waited(presence, state, ctx) {
             return Outcome { state: state.clone(), ..Outcome::default() };
         }
-        // The wait takes the place of consecutive samples.
-        let at_once = Module { flip_flop: FlipFlop::default(), ..module.clone() };
-        outcome = apply_value(value, (agent, &at_once, state), slot, ctx);
-        let what = describe_loss(presence, state);
-        outcome.state.last_error = format!("{what}, and did not return within {LAZY_WAIT_MINUTES} minutes");
-        needed = members;
+        return at_slot(clear_status(MissingData::Removed, subject, ctx), slot);
     }
     if value.is_finite() && needed != before {
         outcome.state.increment = Some((needed.into(), 0));
@@ -72,19 +71,49 @@ pub fn record_series(
     outcome
 }
 
-/// Handles a series that exists, but does not meet its rule's condition. It times out like a short-lived one, so that a value
-/// that returns at once continues its problem. Returns `None` if nothing changes now.
+/// Handles a series that exists, but does not meet its rule's condition. After two intervals without a value, its problem is
+/// resolved, and after two more without a problem it loses its status. `None` = nothing changes now, but it must not time out.
 pub fn record_unmet_series(
     presence: Presence,
-    subject @ (_, _, state): (&Agent, &Module, &ModuleState),
+    subject @ (agent, module, state): (&Agent, &Module, &ModuleState),
+    slot: i64,
     ctx: &Context<'_>,
 ) -> Option<Outcome> {
-    let is_complete = presence.members >= needed_members(presence, state);
-    match has_vanished(state) {
-        true => (is_complete || has_waited(presence, state, ctx))
-            .then(|| clear_status(MissingData::Removed, subject, ctx)),
-        false => (!is_complete).then(|| await_members(presence, subject, ctx)),
+    if presence.members < needed_members(presence, state) {
+        return match has_vanished(state) {
+            true => has_waited(presence, state, ctx)
+                .then(|| at_slot(clear_status(MissingData::Removed, subject, ctx), slot)),
+            false => Some(await_members(presence, subject, ctx)),
+        };
     }
+    let is_known = state.missing_data() == Some(MissingData::Unmet);
+    // A value that returns at once continues its problem. Slots may shift a little.
+    let is_early = slot - state.timestamp < i64::from(effective_interval(agent, module)) * 3 / 2;
+    if is_early || (is_known && state.status == Status::NotInit) {
+        return None;
+    }
+    let outcome = match has_problem(presence, state) && !is_known {
+        true => recover(subject, ctx),
+        // Graphs and aggregates would continue the last value of a normal module.
+        false => clear_status(MissingData::Unmet, subject, ctx),
+    };
+    Some(at_slot(outcome, slot))
+}
+
+/// Makes a series normal, although it has no value.
+fn recover(subject @ (agent, module, state): (&Agent, &Module, &ModuleState), ctx: &Context<'_>) -> Outcome {
+    let (mut next, normal) = (clear_status(MissingData::Unmet, subject, ctx).state, Status::Normal);
+    (next.status, next.known_status, next.last_status, next.last_known_status) =
+        (normal, normal, normal, normal);
+    let event = status_change_event(agent, module, state.status, normal, true, "-", ctx);
+    let events = event.into_iter().filter(|_| state.status != normal).collect();
+    build_outcome(state, next, None, false, events, ctx.now)
+}
+
+/// Dates an outcome without a value by its scrape. The status history would otherwise date it by the last value.
+fn at_slot(mut outcome: Outcome, slot: i64) -> Outcome {
+    outcome.state.timestamp = outcome.state.timestamp.max(slot);
+    outcome
 }
 
 /// Returns the number of members that was last stored. A series is no counter, so the stored base is free for it.
@@ -93,19 +122,19 @@ fn stored_members(state: &ModuleState) -> u32 {
 }
 
 /// Returns with how many members a series may recover.
-fn needed_members(Presence { members, has_open_alert, .. }: Presence, state: &ModuleState) -> u32 {
-    let has_problem = has_open_alert || has_vanished(state) || is_failing(state);
-    if has_problem && members > 0 { members.max(stored_members(state)) } else { members }
+fn needed_members(presence @ Presence { members, .. }: Presence, state: &ModuleState) -> u32 {
+    if has_problem(presence, state) && members > 0 { members.max(stored_members(state)) } else { members }
 }
 
-fn describe_loss(presence: Presence, state: &ModuleState) -> String {
-    let needed = needed_members(presence, state);
-    format!("{} of its {needed} series vanished", needed - presence.members)
+fn has_problem(presence: Presence, state: &ModuleState) -> bool {
+    presence.has_open_alert || has_vanished(state) || is_failing(state)
 }
 
 /// Keeps the problem of an aggregate that has lost members.
 fn await_members(presence: Presence, subject: (&Agent, &Module, &ModuleState), ctx: &Context<'_>) -> Outcome {
-    let mut held = keep_problem_open(&describe_loss(presence, subject.2), subject, ctx);
+    let needed = needed_members(presence, subject.2);
+    let what = format!("{} of its {needed} series vanished", needed - presence.members);
+    let mut held = keep_problem_open(&what, subject, ctx);
     if presence.has_lazy_members {
         let remark = &held.state.last_error;
         held.state.last_error = format!("{remark}, which otherwise ends after {LAZY_WAIT_MINUTES} minutes");
@@ -218,8 +247,8 @@ mod tests {
     use crate::check::definition;
     use crate::check::metrics::{Series, SeriesTraits, series_module};
     use crate::missing_data::dismissal::dismiss;
-    use crate::{GlobalSettings, Value};
-    use MissingData::{NoLongerReported, Removed, Retired, SourceFailed};
+    use crate::{EventType, GlobalSettings, Value};
+    use MissingData::{NoLongerReported, Removed, Retired, SourceFailed, Unmet};
     use Status::{Critical, Normal, NotInit, Unknown};
     use elpis_metrics::{Filter, Selection};
 
@@ -376,7 +405,8 @@ mod tests {
     /// Scrapes each response four times, as a data server would apply them. Returns whether the rule's module for the job `a`
     /// has a problem after each, and fails if one ends in between. `None` = the check loses what it remembers.
     fn follow(rule: &str, responses: &[Option<&str>]) -> Vec<bool> {
-        let fixture = Fixture::new(rule);
+        let mut fixture = Fixture::new(rule);
+        fixture.module.interval_s = 10;
         let rules = elpis_metrics::parse_rules(rule).unwrap();
         let selection = Selection { rules: &rules, template: None, filter: &Filter::default() };
         let (mut state, mut counters) = (ModuleState::new(&fixture.module), None);
@@ -406,13 +436,12 @@ mod tests {
                     outcome = value.and_then(|value| {
                         let presence = Presence { value, members, has_lazy_members, has_open_alert: false };
                         match traits.is_unmet {
-                            true => record_unmet_series(presence, subject, &ctx),
+                            true => record_unmet_series(presence, subject, now, &ctx),
                             false => Some(record_series(presence, subject, now, &ctx)),
                         }
                     });
                 }
-                let is_pending = series.is_some_and(|one| one.value.is_none());
-                if outcome.is_none() && !is_pending && now - state.utimestamp > 20 {
+                if series.is_none() && now - state.utimestamp > 20 {
                     let last_scrape = Some((now, scrape.extent));
                     let absence = Absence { is_short_lived, last_scrape, ..fixture.absent(None) };
                     outcome = time_out_series(absence, subject, &ctx);
@@ -512,6 +541,31 @@ mod tests {
     }
 
     #[test]
+    fn a_series_that_stops_meeting_its_condition_recovers_and_then_has_no_status() {
+        let mut fixture = Fixture::new("sum(a > 0) critical 90..");
+        fixture.module.interval_s = 10;
+        let unmet = |state: &ModuleState, has_open_alert, now| {
+            let presence = Presence { value: f64::NAN, has_open_alert, ..Presence::default() };
+            record_unmet_series(presence, (&fixture.agent, &fixture.module, state), now, &fixture.at(now))
+        };
+        let failing = fixture.after(&[99.0]);
+        assert!(unmet(&failing, false, 110).is_none());
+        let vanished = fixture.time_out(fixture.absent(Some(Extent::Complete)), &failing).unwrap();
+        for state in [failing, vanished] {
+            let Outcome { state, events, row, .. } = unmet(&state, true, 220).unwrap();
+            assert_eq!((describe(&state), state.timestamp, row), ((Normal, Some(Unmet)), 220, None));
+            assert_eq!(Vec::from_iter(events.iter().map(|one| one.event_type)), [EventType::GoingDownNormal]);
+            let settled = unmet(&state, false, 240).unwrap().state;
+            assert_eq!(describe(&settled), (NotInit, Some(Unmet)));
+            assert!(unmet(&settled, false, 300).is_none());
+        }
+        for (has_open_alert, status) in [(true, Normal), (false, NotInit)] {
+            let outcome = unmet(&fixture.after(&[1.0]), has_open_alert, 120).unwrap();
+            assert_eq!((describe(&outcome.state), outcome.events.len()), ((status, Some(Unmet)), 0));
+        }
+    }
+
+    #[test]
     fn an_unmet_sum_of_rates_stops_waiting_for_its_members() {
         let fixture = Fixture::new("sum(a_total > 0) critical 90..");
         let presence =
@@ -520,6 +574,7 @@ mod tests {
             record_unmet_series(
                 presence(f64::NAN, 2),
                 (&fixture.agent, &fixture.module, state),
+                now,
                 &fixture.at(now),
             )
         };
@@ -544,17 +599,16 @@ mod tests {
         let open = (Unknown, Some(NoLongerReported));
         for (steps, has_lazy_members, expected) in [
             (&[(1_099, 1.0, 2)][..], true, open),
-            (&[(1_100, 1.0, 2)], true, (Normal, None)),
+            (&[(1_100, 1.0, 2)], true, (NotInit, Some(Removed))),
             (&[(1_100, 1.0, 2)], false, open),
             (&[(500, f64::NAN, 2)], true, open),
-            (&[(500, f64::NAN, 2), (1_100, 1.0, 2)], true, (Normal, None)),
+            (&[(500, f64::NAN, 2), (1_100, 1.0, 2)], true, (NotInit, Some(Removed))),
         ] {
             assert_eq!(describe(&run(steps, has_lazy_members)), expected, "{steps:?}");
         }
         assert!(run(&[], true).last_error.ends_with("which otherwise ends after 15 minutes"));
-        let ended = run(&[(1_100, 1.0, 2)], true);
-        assert_eq!(ended.last_error, "1 of its 3 series vanished, and did not return within 15 minutes");
-        assert_eq!(ended.increment, Some((2.0, 0)));
+        let next = run(&[(1_100, 1.0, 2), (1_101, 1.0, 2)], true);
+        assert_eq!((describe(&next), next.increment), ((Normal, None), Some((2.0, 0))));
     }
 
     #[test]

@@ -100,7 +100,8 @@ pub(super) fn record_cells(
 }
 
 /// Returns the lines of `elpis problem show`.
-pub(crate) fn detail_lines(ProblemDetail { problem, timeline, changes }: &ProblemDetail) -> Vec<String> {
+pub(crate) fn detail_lines(detail: &ProblemDetail) -> Vec<String> {
+    let ProblemDetail { problem, timeline, changes, current_status, current_cause } = detail;
     let step = |one: &ProblemStep| {
         let separator = match one.kind.as_str() {
             _ if one.detail.is_empty() => "",
@@ -116,13 +117,21 @@ pub(crate) fn detail_lines(ProblemDetail { problem, timeline, changes }: &Proble
         true => format!("{} on {}", problem.title, problem.alias),
         false => problem.full_title.clone(),
     };
+    let changed = current_status.as_ref().filter(|status| **status != problem.status);
+    let status = match changed {
+        Some(now) if !output::is_wide() => format!("{now} (was {})", problem.status),
+        _ => problem.status.clone(),
+    };
     let mut lines = vec![
-        format!("{title}: {}, {state} {}", problem.status, format_span(problem.duration)),
+        format!("{title}: {status}, {state} {}", format_span(problem.duration)),
         format!("Cause: {}", problem.cause),
         format!("Record: {}", problem.record),
+    ];
+    lines.extend(changed.zip(current_cause.as_ref()).map(|(status, cause)| format!("Now {status}: {cause}")));
+    lines.extend([
         String::new(),
         format!("What else changed ({} compared)", count_of(changes.compared, "module")),
-    ];
+    ]);
     let heading_end = lines.len();
     lines.extend(changes.warnings.iter().map(|warning| format!("  {warning}")));
     lines.extend(changes.deviations.iter().map(|one| format!("  {}: {}", one.module, one.summary)));

@@ -153,6 +153,8 @@ fn only_a_good_value_or_a_removal_ends_an_alert() {
     world.observe(0, Observation::Unreadable, "division by zero");
     assert_eq!(run(&mut world, 2), ["unknown fired 1 -"]);
     world.observe(0, Observation::NotApplicable, MissingData::Removed.label());
+    let changes = format!("{:?}", world.builder.problems);
+    assert!(changes.contains(&format!("Ended {{ at: {}", world.now)), "not at its last value: {changes}");
     let removed = |rule| format!("{rule} recovered 1 removed the short-lived series has ended");
     assert_eq!(run(&mut world, 2), [removed("critical"), removed("unknown")]);
 }

@@ -86,7 +86,7 @@ pub(super) struct World {
     /// The revision of the rules in `alerts`.
     revision: u64,
     detector: UnknownDetector,
-    builder: BatchBuilder,
+    pub(super) builder: BatchBuilder,
     /// The samples in the open batch.
     samples: Vec<(ModuleId, ModuleState)>,
 }
