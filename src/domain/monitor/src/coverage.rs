@@ -170,7 +170,9 @@ impl Gap {
         let particulars = match self.cause {
             // Its detail names the latest agent that was refused.
             Cause::Limit(limit) if self.agent.is_none() => limit.to_string(),
-            Cause::Limit(_) | Cause::UnmatchedEntries | Cause::InvalidCondition => self.detail.to_string(),
+            Cause::Limit(_) | Cause::UnmatchedEntries | Cause::InvalidCondition | Cause::OpenMapping => {
+                self.detail.to_string()
+            }
             // The numbers in a remark change with each run.
             Cause::Missing(NoSeries | LimitReached | Discarded) => {
                 self.detail.replace(|c: char| c.is_ascii_digit(), "")

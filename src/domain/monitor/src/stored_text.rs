@@ -20,13 +20,6 @@ pub const WITHHELD_PREFIX: &str = "withheld: ";
 pub const RECHECK_FAILED: &str = "users could not be re-checked";
 /// The end reason of a remote session whose user has disconnected or left the page.
 pub const CLOSED_BY_BROWSER: &str = "the browser closed the connection";
-/// Begins the result of an email that only some of its recipients got. Its state is `sent`.
-pub const MISSED_RECIPIENTS_PREFIX: &str = "not delivered to ";
-
-/// Returns whether the result of a sent notification says that some recipients did not get it.
-pub fn has_missed_recipients(result: &str) -> bool {
-    result.starts_with(MISSED_RECIPIENTS_PREFIX)
-}
 
 /// Splits a delivery result into how a command ended, and its output. Some statements of the store do the same.
 pub fn split_command_output(result: &str) -> Option<(&str, &str)> {

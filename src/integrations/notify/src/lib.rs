@@ -23,7 +23,7 @@ mod snmp_engine;
 mod sparkline;
 mod transport;
 
-pub use channels::email::{Document, describe_missed};
+pub use channels::email::Document;
 pub use elpis_tls::outbound::OutboundSettings;
 pub use notification::{Cause, Item, Notification};
 pub use sender::{Channel, Sender, Settings, SmtpSettings};

@@ -48,6 +48,13 @@ impl Default for Properties {
 pub enum Outcome {
     /// The receiver accepted the notification, with this response.
     Sent(String),
+    /// Some recipients have the email, and these others will not get it.
+    Partial {
+        /// The server's responses.
+        reason: String,
+        /// The addresses; not empty.
+        missed: Vec<String>,
+    },
     /// A transient failure.
     Retry(Retry),
     /// A permanent failure, with its reason.

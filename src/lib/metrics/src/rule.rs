@@ -83,6 +83,11 @@ pub fn parse_rules(text: &str) -> Result<Vec<Rule>, String> {
 }
 
 impl Rule {
+    /// Returns whether a problem may end because series vanish.
+    pub fn expects_ending_series(&self) -> bool {
+        self.is_short_lived || self.is_changing
+    }
+
     fn parse(line: &str) -> Result<Rule, String> {
         const KEYWORDS: &str = "an operator, as, unit, warning, critical, samples, optional or short-lived";
         let mut parser = Parser::new(line);

@@ -218,6 +218,8 @@ pub struct Notification {
     pub rule: String,
     /// The rule's priority.
     pub priority: String,
+    /// Whether it is an email that was sent, but that some of its recipients did not get.
+    pub partly_delivered: bool,
 }
 
 /// A channel that a rule would notify of a module's problem.

@@ -45,7 +45,7 @@ pub struct ReportSchedule {
     pub status: String,
     /// When the next report is due, in Unix seconds; `null` = the schedule is disabled or paused.
     pub next_run_at: Option<i64>,
-    /// The report's group, if the schedule also sends other groups' data in it; otherwise `null`.
+    /// The groups of the report or of its recipients that get other groups' data, separated by commas; otherwise `null`.
     pub exposed_to: Option<String>,
 }
 

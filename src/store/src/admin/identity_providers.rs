@@ -126,7 +126,7 @@ impl Provider {
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[("tidentity_provider", &[(Worker, "S"), (Console, "SIUD")])],
     statements: by_role! {
-        Worker: summary::STATEMENTS;
+        Worker | Console: summary::STATEMENTS;
         Console: commands::STATEMENTS, health::STATEMENTS, read::STATEMENTS, revoke::STATEMENTS,
             users::STATEMENTS;
     },

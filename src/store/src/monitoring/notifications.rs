@@ -24,7 +24,7 @@ const MERGE_WINDOW_MS: i64 = 60_000;
 macro_rules! notification_columns {
     () => {
         "m.id, COALESCE(a.name, ''), COALESCE(a.target, ''), m.id_alert_action, m.kind, m.id_agent, m.id_agent_module, m.state, m.queued_ms, m.due_ms, m.sent_ms, \
-         m.tries, m.repeated, m.result, m.news"
+         m.tries, m.repeated, m.result, m.news, m.state='sent' AND m.rest<>''"
     };
 }
 
@@ -117,6 +117,8 @@ pub struct NotificationRow {
     pub attempts: u32,
     /// Whether the notification may have been delivered twice.
     pub repeated: bool,
+    /// Whether it was sent, but some of its recipients did not get it.
+    pub is_partial: bool,
     /// Human-readable delivery result.
     pub result: String,
     /// Details of the alert.
@@ -166,6 +168,7 @@ async fn parse_row(
         repeated: r.flag()?,
         result: visible(r.take()?),
         payload: AlertPayload::from_stored(&r.take::<String>()?),
+        is_partial: r.take()?,
         module_count: 1,
     })
 }

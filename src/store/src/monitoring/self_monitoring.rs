@@ -48,9 +48,9 @@ statements! {
         WHERE a.name=? AND m.delete_pending=0 AND m.disabled=0 AND s.known_status IN (1, 2, 3)";
     LATEST_SENT = "SELECT id_alert_action, MAX(id) FROM tmessage WHERE id>? AND state='sent' GROUP BY id_alert_action";
     /// Reads only the newest notifications, which bounds its cost after a storm.
-    CHANNELS_BY_LAST_RESULT = "SELECT a.name FROM (SELECT id, id_alert_action, state, LOCATE(?, result)=1 AS is_match \
+    PARTLY_DELIVERING = "SELECT a.name FROM (SELECT id, id_alert_action, state, rest<>'' AS is_partial \
         FROM tmessage ORDER BY id DESC LIMIT 2000) m JOIN talert_actions a ON a.id=m.id_alert_action AND a.disabled=0 \
-        WHERE m.state='sent' GROUP BY a.name HAVING MAX(m.id)=MAX(IF(m.is_match, m.id, 0)) ORDER BY a.name";
+        WHERE m.state='sent' GROUP BY a.name HAVING MAX(m.id)=MAX(IF(m.is_partial, m.id, 0)) ORDER BY a.name";
 }
 
 /// Finds a module of any agent other than the built-in one. Used by the console.
@@ -238,11 +238,11 @@ impl Store {
         })
     }
 
-    /// Returns the names of the enabled channels whose last sent notification has a result that starts with `prefix`.
+    /// Returns the names of the enabled channels whose last sent notification missed some of its recipients.
     #[boxed]
-    pub async fn channels_by_last_result(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+    pub async fn partly_delivering_channels(&self) -> Result<Vec<String>, StoreError> {
         read!(self, "reading the results of notifications", |c| {
-            Ok(sqlx::query_scalar(CHANNELS_BY_LAST_RESULT).bind(prefix).fetch_all(&mut *c).await?)
+            Ok(sqlx::query_scalar(PARTLY_DELIVERING).fetch_all(&mut *c).await?)
         })
     }
 

@@ -119,6 +119,7 @@ pub(super) fn fix(gap: &Gap) -> Fix {
         (Cause::Critical(_) | Cause::Silence(_) | Cause::MissingDataRule | Cause::Unused, _) => {
             page(tr("View rules"), "/settings/alerts", "")
         }
+        (Cause::OpenMapping, _) => page(tr("View providers"), "/settings/identity-providers", ""),
         (Cause::NeverDelivered, _) => page(tr("Test channel"), "/settings/channels", &by_name("q")),
         (_, ObjectType::Channel) => page(tr("View channel"), "/settings/channels", &by_name("q")),
         (_, ObjectType::Rule) => page(tr("Edit rule"), "/settings/rule", &by_name("name")),

@@ -29,6 +29,7 @@ fn to_notification(notification: &NotificationRow) -> Notification {
         modules: notification.module_count,
         rule: notification.payload.rule.clone(),
         priority: notification.payload.priority.clone(),
+        partly_delivered: notification.is_partial,
     }
 }
 

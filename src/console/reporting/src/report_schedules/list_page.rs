@@ -52,7 +52,7 @@ pub(super) fn report_link(schedule: &ReportSchedule) -> Html {
         }
         " (" (schedule.format.to_uppercase()) ")"
         @if let Some(group) = &schedule.exposed_to {
-            " " small { (labelled_badge("warning", tr("exposed"))) " " (tr!("This report of {group} contains other groups' data.")) }
+            " " small { (labelled_badge("warning", tr("exposed"))) " " (tr!("{group} gets other groups' data in this report.")) }
         }
     }
 }

@@ -123,8 +123,11 @@ async fn sending_a_group_other_groups_data_warns_until_customers_are_separated()
 
     // Existing cases are listed, and can still be changed.
     add_proxy(&world).await;
+    assert_eq!(ok(&world, "GET", "coverage?kind=open_mapping", Value::Null).await, json!([]));
     let existing = warnings("PATCH settings", json!({ "separate_customers": true })).await;
     assert_contains(&existing, &["the rule", "the schedule", "the identity provider portal"]);
+    let gaps = ok(&world, "GET", "coverage?kind=open_mapping", Value::Null).await;
+    assert_contains(&gaps.to_string(), &["Mappings of portal have no group"]);
     let portal = "PATCH identity-providers/portal";
     let mappings = json!({ "mappings": ["noc => operator", "acme => viewer in Databases"] });
     assert_contains(&warnings(portal, mappings).await, &["the identity provider portal"]);
@@ -165,4 +168,35 @@ async fn sending_a_group_other_groups_data_warns_until_customers_are_separated()
     assert_refused(&world, "POST users/kim/grant", grant, 400, "the share link").await;
     let page = json!({ "name": "shop", "components": ["inside"] });
     assert_contains(&kim.call("POST status-pages", page, 403).await, &["in all groups"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_report_without_a_group_is_not_sent_to_a_customers_address_unnoticed() {
+    let world = World::start().await;
+    world.password().await;
+    let team = json!({ "to": "dba@example.org, noc@example.org", "group": "Databases" });
+    ok(&world, "PUT", "alerts/channels/Team", team).await;
+    ok(&world, "PUT", "alerts/channels/Own", json!({ "to": "noc@example.org" })).await;
+    let limited = json!({ "type": "inventory", "group": "Databases" });
+    for (name, item) in [("All", json!({ "type": "inventory" })), ("Limited", limited)] {
+        ok(&world, "POST", "reports", json!({ "name": name, "group": "Ungrouped", "items": [item] })).await;
+    }
+    let schedule = |name: &str, report: &str, to: &str| json!({ "name": name, "owner": "admin", "report": report, "frequency": "monthly", "recipients": [to] });
+    for (name, report, to, is_exposed) in [
+        ("Saved", "1", "dba@example.org", true),
+        ("Built-in", "monthly-availability", "DBA@example.org", true),
+        ("Limited", "2", "dba@example.org", false),
+        ("Own", "1", "noc@example.org", false),
+    ] {
+        let added = ok(&world, "POST", "report-schedules", schedule(name, report, to)).await;
+        let warnings = added["separation_warnings"].to_string();
+        assert_eq!(warnings.contains("to an address of the channel"), is_exposed, "{name}: {warnings}");
+    }
+    let listed = ok(&world, "GET", "report-schedules", Value::Null).await.to_string();
+    assert_eq!(listed.matches(r#""exposed_to":"Databases""#).count(), 2, "{listed}");
+
+    ok(&world, "PATCH", "settings", json!({ "separate_customers": true })).await;
+    ok(&world, "PATCH", "report-schedules/1", json!({ "name": "Renamed" })).await;
+    let new = schedule("New", "monthly-availability", "dba@example.org");
+    assert_refused(&world, "POST report-schedules", new, 400, "to an address of the channel").await;
 }

@@ -355,7 +355,7 @@ async fn an_edit_limits_a_schedule_to_the_editors_groups() {
     let csrf = format!("csrf={}", input_value(&page, "csrf"));
     let lifted = admin.post("/reports/schedules/1/lift-limit", &csrf).await;
     let page = admin.get(lifted.header("location")).await.text;
-    assert_contains(&page, &["Saved.", "Warning: the schedule", "This report of Databases contains"]);
+    assert_contains(&page, &["Saved.", "Warning: the schedule", "Databases gets other groups"]);
     assert_contains(&send("sent sent").await, &["outside"]);
 }
 

@@ -15,6 +15,7 @@ pub enum GapKind {
     ChannelNeverDelivered,
     ChannelUnused,
     ChangedByUpdate,
+    OpenMapping,
     Muted,
     NoAvailabilityCheck,
     Disabled,
@@ -25,7 +26,7 @@ pub enum GapKind {
 
 impl GapKind {
     /// All kinds, in order.
-    pub const ALL: [GapKind; 11] = {
+    pub const ALL: [GapKind; 12] = {
         use GapKind::*;
         [
             LimitReached,
@@ -33,6 +34,7 @@ impl GapKind {
             ChannelNeverDelivered,
             ChannelUnused,
             ChangedByUpdate,
+            OpenMapping,
             Muted,
             NoAvailabilityCheck,
             Disabled,
@@ -50,6 +52,7 @@ impl GapKind {
             GapKind::ChannelNeverDelivered => "channel_never_delivered",
             GapKind::ChannelUnused => "channel_unused",
             GapKind::ChangedByUpdate => "changed_by_update",
+            GapKind::OpenMapping => "open_mapping",
             GapKind::Muted => "muted",
             GapKind::NoAvailabilityCheck => "no_availability_check",
             GapKind::Disabled => "disabled",
@@ -72,6 +75,7 @@ impl GapKind {
             GapKind::ChannelNeverDelivered => tr("Channel never delivered"),
             GapKind::ChannelUnused => tr("Channel unused"),
             GapKind::ChangedByUpdate => tr("Changed by an update"),
+            GapKind::OpenMapping => tr("Mapping without a group"),
             GapKind::Muted => tr("Muted for long"),
             GapKind::NoAvailabilityCheck => tr("No availability check"),
             GapKind::Disabled => tr("Disabled for long"),
@@ -114,6 +118,8 @@ pub enum Cause {
     Unused,
     /// An update has given a module's settings another effect.
     Changed(Change),
+    /// Customers are separated, but the identity providers in the detail give a role in all groups.
+    OpenMapping,
     /// An object has been muted for long.
     Muted,
     /// An object has been disabled for long.
@@ -139,6 +145,7 @@ impl Cause {
             Cause::NeverDelivered => GapKind::ChannelNeverDelivered,
             Cause::Unused => GapKind::ChannelUnused,
             Cause::Changed(_) => GapKind::ChangedByUpdate,
+            Cause::OpenMapping => GapKind::OpenMapping,
             Cause::Muted => GapKind::Muted,
             Cause::Disabled => GapKind::Disabled,
             Cause::NoAvailabilityCheck => GapKind::NoAvailabilityCheck,
@@ -196,6 +203,9 @@ fn changed(change: Change) -> &'static str {
         Change::CpuLoadThresholds => {
             tr("Since version 0.4.0, its template sets the thresholds 70 and 91 instead of 90 and 98")
         }
+        Change::VanishedSeries => tr(
+            "Since version 0.5.0, a problem stays open when its series vanish; if they are expected to end, add “short-lived” to their rule",
+        ),
     }
 }
 
@@ -239,6 +249,9 @@ impl Gap {
             }
             Cause::Unused => tr!("No rule uses the channel {name}"),
             Cause::Changed(change) => changed(change).to_owned(),
+            Cause::OpenMapping => {
+                tr!("Mappings of {detail} have no group, so their users view all customers; check that they match only your own staff")
+            }
             Cause::Muted => muted(self.object.0, name),
             Cause::Disabled => disabled(self.object.0, name),
             Cause::NoAvailabilityCheck => {

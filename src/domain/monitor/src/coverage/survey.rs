@@ -238,6 +238,9 @@ pub fn survey(inventory: &Inventory<'_>) -> Survey {
     }
     let cluster = Subject::new((ObjectType::Cluster, 0), "", GroupId(0));
     surveyor.check_limits(cluster, &limits.remove(&AgentId(0)).unwrap_or_default());
+    if !inventory.open_providers.is_empty() {
+        surveyor.report_with(cluster, Cause::OpenMapping, &inventory.open_providers.join(", "), 0);
+    }
     surveyor.check_groups();
     for (rule, found) in inventory.alerting.rules.iter().zip(&matches.rules) {
         surveyor.check_rule(rule, found);

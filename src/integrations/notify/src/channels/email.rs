@@ -151,7 +151,7 @@ impl Transport for EmailTransport {
             };
             match self.deliver(&build, pending).await {
                 Ok((Outcome::Sent(reason), refused)) if !refused.is_empty() => {
-                    Outcome::Sent(describe_missed(&refused, &reason))
+                    Outcome::Partial { reason, missed: refused }
                 }
                 // Only the last attempt's result is kept, so it has to include the refused recipients.
                 Ok((Outcome::Retry(mut retry), refused)) if !retry.pending.is_empty() => {
@@ -162,12 +162,6 @@ impl Transport for EmailTransport {
             }
         })
     }
-}
-
-/// Returns the result of an email that these recipients will not get.
-pub fn describe_missed(recipients: &[String], reason: &str) -> String {
-    // `MISSED_RECIPIENTS_PREFIX` is spelled out so that the console can translate the sentence.
-    format!("not delivered to {}: {reason}", recipients.join(", "))
 }
 
 fn envelope(

@@ -142,7 +142,7 @@ fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
     let (mut any_sent, mut any_unknown) = (false, false);
     for (number, outcome) in outcomes {
         let reason = match outcome {
-            Outcome::Sent(response) => {
+            Outcome::Sent(response) | Outcome::Partial { reason: response, .. } => {
                 any_sent = true;
                 response
             }

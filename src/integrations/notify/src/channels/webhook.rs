@@ -173,7 +173,7 @@ impl WebhookTransport {
         let Outcome::Sent(response) = trigger else { return trigger };
         let still_open = |why: String| format!("the test incident is still open: {why}");
         match self.post_incident(notification, true).await {
-            Outcome::Sent(_) => {
+            Outcome::Sent(_) | Outcome::Partial { .. } => {
                 Outcome::Sent(format!("the test incident was opened and resolved; {response}"))
             }
             Outcome::Retry(retry) => {

@@ -158,10 +158,12 @@ async fn a_rejected_recipient_affects_no_other() {
     );
     assert!(failed(send(&settings, "gone@example.org").await).contains("no such user"));
     // Another recipient has the email already, so it still needs its resolve.
-    sent(transport.send(&disk_full(), &["gone@example.org".to_owned()]).await);
+    let last = transport.send(&disk_full(), &["gone@example.org".to_owned()]).await;
+    assert!(matches!(&last, Outcome::Partial { missed, .. } if *missed == ["gone@example.org"]), "{last:?}");
 
     assert!(failed(send(&settings, "jörg@example.org").await).contains("SMTPUTF8"));
-    sent(send(&settings, "jörg@example.org, kim@example.org").await);
+    let partial = send(&settings, "jörg@example.org, kim@example.org").await;
+    assert!(matches!(partial, Outcome::Partial { .. }), "{partial:?}");
     let international = SmtpServer::start(None, json!({ "smtputf8": true }));
     sent(send(&self::settings(&[&international]), "jörg@example.org").await);
     assert_eq!(international.emails()[0]["recipients"], json!(["jörg@example.org"]));

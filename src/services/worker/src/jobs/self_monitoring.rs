@@ -40,7 +40,6 @@ mod trap_servers;
 
 use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;
-use elpis_monitor::stored_text::MISSED_RECIPIENTS_PREFIX;
 use elpis_node_api::SELF_MONITORING_LEVEL;
 use elpis_store::{SELF_MONITORING_JOB, SelfMonitoringState, Store};
 use elpis_tasks::Cached;
@@ -90,7 +89,7 @@ impl SlowMetrics {
     async fn measure(&mut self, store: &Store, report: &mut Report<'_>, status: &ClusterStatus) {
         let expiring = self.expiring.get(Box::pin(expiry::read(store, report.now))).await;
         expiry::measure(report, status, expiring);
-        let channels = store.channels_by_last_result(MISSED_RECIPIENTS_PREFIX);
+        let channels = store.partly_delivering_channels();
         missed_recipients::measure(report, self.incomplete_channels.get(channels).await);
     }
 }

@@ -1,5 +1,6 @@
-//! The state of the enabled providers, for self-monitoring.
+//! The state of the enabled providers, for self-monitoring and the coverage.
 
+use super::Mapping;
 use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::{Store, StoreError, boxed};
@@ -8,6 +9,8 @@ use std::collections::BTreeMap;
 statements! {
     PROVIDER_STATES = "SELECT name, last_error FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
     PROVIDER_SETTINGS = "SELECT name, settings FROM tidentity_provider WHERE enabled<>0 ORDER BY name";
+    SEPARATED_MAPPINGS = "SELECT name, mappings FROM tidentity_provider WHERE enabled<>0 \
+        AND EXISTS (SELECT 1 FROM tconfig WHERE token='separate_customers' AND value='1') ORDER BY name";
 }
 
 /// The state of an enabled provider.
@@ -20,6 +23,18 @@ pub struct ProviderState {
 }
 
 impl Store {
+    /// Returns the names of the enabled providers that give a role in all groups although customers are separated.
+    pub(crate) async fn open_providers(&self) -> Result<Vec<String>, StoreError> {
+        let rows: Vec<(String, String)> = read!(self, "reading the mappings of identity providers", |c| {
+            Ok(sqlx::query_as(SEPARATED_MAPPINGS).fetch_all(&mut *c).await?)
+        })?;
+        let is_open = |json: &str| {
+            serde_json::from_str::<Vec<Mapping>>(json)
+                .is_ok_and(|all| all.iter().any(|one| one.group.is_none()))
+        };
+        Ok(rows.into_iter().filter(|(_, json)| is_open(json)).map(|(name, _)| name).collect())
+    }
+
     /// Returns the settings of each enabled provider, by name. They do not include its secret.
     #[boxed]
     pub async fn provider_settings(&self) -> Result<BTreeMap<String, BTreeMap<String, String>>, StoreError> {

@@ -209,6 +209,7 @@ impl Store {
         })?;
         let changes =
             read!(self, "reading the modules that an update affects", |c| Ok(read_changes(c).await?))?;
+        let open_providers = Box::pin(self.open_providers()).await?;
         let task = tokio::task::spawn_blocking(move || {
             let inventory = Inventory {
                 hosts: hosts(agents, &modules, &tagged)?,
@@ -219,6 +220,7 @@ impl Store {
                 limits,
                 marks,
                 changes,
+                open_providers,
                 long_ago,
                 now,
                 zone,

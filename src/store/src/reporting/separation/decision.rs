@@ -16,6 +16,8 @@ pub enum Carrier {
     Rule,
     /// A report schedule, which fills a report.
     Schedule,
+    /// A report schedule, which sends to an address of a group's channel. It is surveyed as a [`Carrier::Schedule`].
+    Mailing,
     /// A share link, which fills a dashboard or a map.
     ShareLink,
     /// A compound alert, which shows its result on an agent.
@@ -64,7 +66,8 @@ impl Part {
     /// Returns the carriers whose flows can have this part.
     pub(super) fn carriers(&self) -> &'static [Carrier] {
         match self {
-            Part::Rule(_) | Part::Channel(_) => &[Carrier::Rule],
+            Part::Rule(_) => &[Carrier::Rule],
+            Part::Channel(_) => &[Carrier::Rule, Carrier::Schedule],
             Part::Compound(_) => &[Carrier::Compound],
             Part::Schedule(_) | Part::Report(_) | Part::StatusPage(_) => &[Carrier::Schedule],
             Part::ShareLink(_) | Part::Dashboard(_) => &[Carrier::ShareLink],
@@ -185,6 +188,10 @@ impl Exposure {
             Carrier::Schedule => format!(
                 "the schedule {name:?} sends other groups' data in the report {receiver:?}, which belongs to {group}; \
                  limit each item to that group, or give the schedule an owner who views only that group"
+            ),
+            Carrier::Mailing => format!(
+                "the schedule {name:?} sends other groups' data to an address of the channel {receiver:?}, which belongs to \
+                 {group}; send a report that is limited to that group, or add an ungrouped channel with the address if it is yours"
             ),
             Carrier::ShareLink => format!(
                 "the share link {name:?} shows other groups' data on {receiver:?}, which belongs to {group}; use a link \

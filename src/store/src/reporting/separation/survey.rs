@@ -182,14 +182,20 @@ fn of_derived(id: ModuleId, definition: &Definition, snapshot: &Snapshot, tree: 
 type ScheduleRow = (u32, String, String, String, String, Option<String>);
 
 async fn of_schedules(c: &mut MySqlConnection, tree: &Tree) -> Result<Vec<Flow>, StoreError> {
-    let mut rows: Vec<ScheduleRow> = sqlx::query_as(SCHEDULES).fetch_all(&mut *c).await?;
-    // A built-in report belongs to no group.
-    rows.retain(|(.., report, _, _)| report.parse::<u32>().is_ok());
+    let rows: Vec<ScheduleRow> = sqlx::query_as(SCHEDULES).fetch_all(&mut *c).await?;
     if rows.is_empty() {
         return Ok(Vec::new());
     }
+    let channels = read_channels(c, outbox::CHANNELS).await?;
+    let mut by_address = BTreeMap::<String, Vec<&NotificationChannel>>::new();
+    for channel in &channels {
+        for address in recipients_of(channel) {
+            by_address.entry(address).or_default().push(channel);
+        }
+    }
+    by_address.retain(|_, channels| !channels.iter().any(|one| is_providers(one.owner.id)));
     let mut reports = reports::read_stored(c, &Scope::All, None).await?;
-    reports.retain(|report| !is_providers(report.summary.group_id.0));
+    reports.retain(|report| rows.iter().any(|(.., key, _, _)| key.parse() == Ok(report.summary.id)));
     let names: Vec<&str> = rows.iter().map(|(_, _, user, ..)| user.as_str()).collect();
     let users = access_of_users(c, &names).await?;
     let maps: Vec<u32> =
@@ -198,33 +204,58 @@ async fn of_schedules(c: &mut MySqlConnection, tree: &Tree) -> Result<Vec<Flow>,
     let (mut flows, mut keep_alive) = (Vec::new(), KeepAlive::start());
     for (id, name, user, key, to, limit) in rows {
         keep_alive.tick(c).await?;
-        let report = reports.iter().find(|one| key.parse() == Ok(one.summary.id));
-        let (Some(Report { summary, items }), Some(access)) = (report, users.get(&user)) else { continue };
+        let Some(access) = users.get(&user) else { continue };
         let view = GroupLimit::parse(limit.as_deref()).apply(&access.scope(Permission::View), &tree.parents);
-        // Otherwise the report cannot be generated.
-        if view.contains(summary.group_id.0) {
-            let mut parts = BTreeSet::from([
-                Part::Schedule(id),
-                Part::Report(summary.id),
-                Part::user(&user),
-                Part::Roles,
-            ]);
-            let data = sources.shown(items, None, &mut parts).intersection(&view);
-            let (receiver, owner) = (summary.name.clone(), summary.group_id.0);
-            let recipients = to.split(',').filter(|one| !one.is_empty()).map(str::to_lowercase).collect();
-            flows.push(Flow {
-                carrier: Carrier::Schedule,
-                id,
-                name,
-                receiver,
-                owner,
-                recipients,
-                data,
-                parts,
-            });
-        }
+        let mut parts = BTreeSet::from([Part::Schedule(id), Part::user(&user), Part::Roles]);
+        let (receiver, owner, data) = match reports.iter().find(|one| key.parse() == Ok(one.summary.id)) {
+            Some(Report { summary, items }) if view.contains(summary.group_id.0) => {
+                parts.insert(Part::Report(summary.id));
+                let data = sources.shown(items, None, &mut parts).intersection(&view);
+                (summary.name.clone(), summary.group_id.0, data)
+            }
+            // A built-in report belongs to no group, and shows all that its owner views.
+            None if key.parse::<u32>().is_err() => (key, 0, view),
+            // The report cannot be generated.
+            _ => continue,
+        };
+        let recipients = to.split(',').filter(|one| !one.is_empty()).map(str::to_lowercase).collect();
+        let flow = Flow { carrier: Carrier::Schedule, id, name, receiver, owner, recipients, data, parts };
+        let mailing = |address: &String| of_mailing(&flow, address, by_address.get(address)?, tree);
+        flows.extend(flow.recipients.iter().filter_map(mailing));
+        flows.push(flow);
     }
     Ok(flows)
+}
+
+/// Returns what a schedule delivers to an address that only groups have in their `channels`. It may get the data of each of
+/// those groups. If the report belongs to one of them, the schedule's own flow says it all.
+fn of_mailing(
+    schedule: &Flow,
+    address: &str,
+    channels: &[&NotificationChannel],
+    tree: &Tree,
+) -> Option<Flow> {
+    let (first, own) = (channels.first()?, tree.subtrees(channels.iter().map(|one| one.owner.id)));
+    let data = match &schedule.data {
+        _ if own.contains(&schedule.owner) => return None,
+        Scope::All => Scope::All,
+        Scope::Groups(groups) => Scope::of(groups.difference(&own).copied()),
+    };
+    Some(Flow {
+        carrier: Carrier::Mailing,
+        id: schedule.id,
+        name: schedule.name.clone(),
+        receiver: first.name.clone(),
+        owner: first.owner.id,
+        recipients: [address.to_owned()].into(),
+        data,
+        parts: schedule
+            .parts
+            .iter()
+            .cloned()
+            .chain(channels.iter().map(|one| Part::channel(&one.name)))
+            .collect(),
+    })
 }
 
 async fn of_links(c: &mut MySqlConnection, tree: &Tree, now: i64) -> Result<Vec<Flow>, StoreError> {

@@ -10,6 +10,13 @@ async fn gaps(world: &World, kind: &str, now: i64) -> Vec<elpis_monitor::coverag
     world.store.coverage_gaps(&query, now).await.unwrap().rows.into_iter().map(|row| row.gap).collect()
 }
 
+async fn migrate_earlier_settings(world: &World) {
+    let (.., sql) = elpis_migrations::MAIN.iter().find(|(_, name, _)| *name == "earlier settings").unwrap();
+    // The column exists, and MySQL accepts its statement only in translation.
+    let statements = Vec::from_iter(sql.lines().filter(|line| !line.starts_with("ALTER TABLE")));
+    world.db.execute(&statements.join("\n")).await.unwrap();
+}
+
 async fn purge(world: &World, now: i64) {
     let job = Writer::for_job("purge", 1);
     world.store.register(&job).await.unwrap();
@@ -97,13 +104,27 @@ async fn an_update_lists_the_checks_whose_settings_have_another_effect() {
     };
     add("Nodes", "$.n[*].s").await;
     add("Status", "$.status").await;
-    let (.., sql) = elpis_migrations::MAIN.iter().find(|(_, name, _)| *name == "earlier settings").unwrap();
-    // The column exists, and MySQL accepts its statement only in translation.
-    let statements = Vec::from_iter(sql.lines().filter(|line| !line.starts_with("ALTER TABLE")));
-    world.db.execute(&statements.join("\n")).await.unwrap();
+    let metrics =
+        elpis_monitor::check::definition::parse("metrics 10.0.0.1:9100 select 'x > 0'", None, 0).unwrap();
+    let check = NewCheck { agent: None, module: Module { name: "Pods".into(), ..metrics } };
+    world.store.add_check(&world.operator, &check, NOW).await.unwrap();
+    migrate_earlier_settings(&world).await;
     add("Added later", "$.n[*].s").await;
     purge(&world, NOW).await;
     let changed = gaps(&world, "changed_by_update", NOW).await;
-    assert_eq!(Vec::from_iter(changed.iter().map(|gap| gap.module())), [Some("Nodes")]);
-    assert_eq!(world.db.rows("SELECT mark FROM tcoverage_mark").await.unwrap(), ["predates_update"]);
+    assert_eq!(Vec::from_iter(changed.iter().map(|gap| gap.module())), [Some("Nodes"), Some("Pods")]);
+    assert_eq!(world.db.rows("SELECT mark FROM tcoverage_mark").await.unwrap(), ["predates_update"; 2]);
+}
+
+#[tokio::test]
+async fn a_partial_delivery_is_known_by_its_missed_recipients_which_the_update_records() {
+    let world = World::new().await;
+    world.add_rule().await;
+    let sent = "INSERT INTO tmessage (id_alert_action, kind, reference, state, queued_ms, due_ms, result, news) \
+        SELECT id, 'test', 1, 'sent', 1, 1, 'not delivered to a@example.org, b@example.org: 550', '{}' FROM talert_actions";
+    world.db.execute(sent).await.unwrap();
+    assert_eq!(world.store.partly_delivering_channels().await.unwrap(), [""; 0]);
+    migrate_earlier_settings(&world).await;
+    assert_eq!(world.db.rows("SELECT rest FROM tmessage").await.unwrap(), ["a@example.org,b@example.org"]);
+    assert_eq!(world.store.partly_delivering_channels().await.unwrap().len(), 1);
 }

@@ -6,7 +6,6 @@ use elpis_console_core::ui::format::emphasized_badge;
 use elpis_console_core::ui::layout::View;
 use elpis_i18n::{html, localize_quoting, tr, trn};
 use elpis_monitor::state::NotificationState;
-use elpis_monitor::stored_text::has_missed_recipients;
 use elpis_store::NotificationRow;
 use maud::Html;
 
@@ -37,9 +36,7 @@ pub(super) fn panel(view: &View, channel: &str, test: Option<&NotificationRow>) 
 fn result(view: &View, test: &NotificationRow) -> Html {
     let queued = test.queued_ms.div_euclid(1000);
     let (state, label) = match test.state {
-        NotificationState::Sent if has_missed_recipients(&test.result) => {
-            ("warning", tr("Partly delivered").to_owned())
-        }
+        NotificationState::Sent if test.is_partial => ("warning", tr("Partly delivered").to_owned()),
         NotificationState::Sent => ("normal", tr("Delivered").to_owned()),
         NotificationState::Failed => ("critical", tr("Failed").to_owned()),
         NotificationState::Held => ("warning", tr("May have been delivered").to_owned()),

@@ -14,7 +14,6 @@ use anyhow::{Result, ensure};
 use elpis_api::alerts::{AlertSetup, Notification, NotificationQuery, QueuedTest, Rule, TestChannelRequest};
 use elpis_api::common::ChangesWithNotice;
 use elpis_monitor::state::NotificationState;
-use elpis_monitor::stored_text::has_missed_recipients;
 use elpis_node_api::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -203,7 +202,7 @@ async fn test_channels(
         results.len()
     );
     ensure!(
-        !results.iter().any(|notification| has_missed_recipients(&notification.result)),
+        !results.iter().any(|notification| notification.partly_delivered),
         "some recipients did not get the test notification; correct the channel, and test it again"
     );
     Ok(())

@@ -1,7 +1,7 @@
 //! Decides what happens to a notification after an attempt: sent, retry, split, needs review, or the fallback
 //! channel. Performs no I/O.
 
-use elpis_notify::{Outcome, Retry, describe_missed};
+use elpis_notify::{Outcome, Retry};
 use elpis_store::{DeliveryResult, DeliveryState, NotificationChannel, QueuedNotification};
 
 /// The delay after the first failure. It doubles up to the maximum.
@@ -42,8 +42,12 @@ pub(super) fn result(
     now_ms: i64,
 ) -> DeliveryResult {
     let or_previous = |remaining: Vec<String>| if remaining.is_empty() { pending(group) } else { remaining };
+    let partial = |missed: Vec<String>, reason: String| {
+        (DeliveryState::Sent(now_ms), format!("not delivered to {}: {reason}", missed.join(", ")), missed)
+    };
     let (state, result, remaining) = match outcome {
         Outcome::Sent(response) => (DeliveryState::Sent(now_ms), response, Vec::new()),
+        Outcome::Partial { reason, missed } => partial(missed, reason),
         Outcome::Failed(reason) => (DeliveryState::Failed, reason, pending(group)),
         Outcome::TooLarge { reason, parts } if group.len() > 1 => (
             DeliveryState::Split(group.len().div_ceil(parts.max(2))),
@@ -65,8 +69,7 @@ pub(super) fn result(
                 && !retry.pending.is_empty()
                 && failing_ms(group, now_ms) > PARTIAL_GIVE_UP_AFTER_MS =>
         {
-            let result = describe_missed(&retry.pending, &retry.reason);
-            (DeliveryState::Sent(now_ms), result, Vec::new())
+            partial(retry.pending, retry.reason)
         }
         Outcome::Retry(retry) if failing_ms(group, now_ms) > GIVE_UP_AFTER_MS => (
             DeliveryState::Failed,
@@ -181,6 +184,7 @@ mod tests {
             last.state == DeliveryState::Sent(NOW)
                 && last.result.contains("not delivered to kim@example.org")
         );
+        assert_eq!(last.pending_recipients, "kim@example.org");
     }
 
     #[test]

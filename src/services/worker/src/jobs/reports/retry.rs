@@ -37,7 +37,7 @@ pub(super) fn evaluate(
 ) -> Attempt {
     let attempts = earlier_attempts + 1;
     let (state, result) = match outcome {
-        Outcome::Sent(response) => {
+        Outcome::Sent(response) | Outcome::Partial { reason: response, .. } => {
             warn_undelivered(&mut progress, refused);
             (AttemptState::Sent, response)
         }

@@ -284,7 +284,7 @@ impl Notifier {
 
 fn to_attempt(channel: &str, outcome: Outcome) -> Attempt {
     match outcome {
-        Outcome::Sent(_) => {
+        Outcome::Sent(_) | Outcome::Partial { .. } => {
             tracing::info!(channel, "an outage notification was delivered");
             Attempt::Delivered
         }
