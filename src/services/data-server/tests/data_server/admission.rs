@@ -135,6 +135,12 @@ async fn held_reports_are_processed_once_and_in_order_after_approval() {
     fixture.send_with("new", "", &(value(1_000) + &log("1000")));
     fixture.accept("new.0.data", &first);
     let (server, stop) = fixture.start();
+    // On a busy machine the agent counts as slow, and each of its reports takes several queries. So only a stall times out.
+    let mut lines = 0;
+    while lines < 1_000 {
+        wait_until("a further released report", async || fixture.count("tagent_log").await > lines).await;
+        lines = fixture.count("tagent_log").await;
+    }
     fixture.wait_until_drained().await;
     fixture.wait_until_nothing_is_pending().await;
     let expected: Vec<String> = (0..=1_000).map(|number| number.to_string()).collect();
