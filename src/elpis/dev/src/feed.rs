@@ -150,7 +150,8 @@ fn disk_used_percent() -> Option<f64> {
 /// Builds the agent's XML report.
 fn build_report(name: &str, interval: u32, now: Timestamp, metrics: &[Metric]) -> String {
     let name = escape_xml(name);
-    let time = now.strftime("%Y/%m/%d %H:%M:%S");
+    // A date without a zone would be read in the cluster's.
+    let time = now.as_second();
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<agent_data agent_name=\"{name}\" agent_alias=\"{name}\" \
          description=\"the machine that runs this cluster\" os_name=\"Linux\" interval=\"{interval}\" \
@@ -180,7 +181,8 @@ mod tests {
         let now = CpuTicks::read();
         let metrics = collect_metrics(now, now);
         assert!(metrics.iter().any(|f| f.name == "Memory Used" && (0.0..=100.0).contains(&f.value)));
-        let text = build_report("a&b", 10, Timestamp::UNIX_EPOCH, &metrics);
+        let text = build_report("a&b", 10, Timestamp::from_second(1_800_000_000).unwrap(), &metrics);
+        assert!(text.contains(r#"timestamp="1800000000""#), "{text}");
         let parsed = elpis_agentxml::parse(&text, &elpis_agentxml::Limits::default()).unwrap();
         assert_eq!(parsed.modules.len(), metrics.len());
     }

@@ -177,7 +177,7 @@ pub(crate) fn update_page(
         status.and_then(|status| status.update.as_ref()).filter(|update| update.state == "going");
     let body = html! {
         div.head { h1 { (tr_in("noun", "Update")) } a href="/cluster" { "Back to cluster" } }
-        @if !error.is_empty() { p.note.bad role="alert" { (localize(error)) } }
+        @if !error.is_empty() { p.note.bad role="alert" { (with_code(&localize(error))) } }
         div.stack {
             @if let Some(status) = status {
                 section.panel { header { h2 { "Nodes" } } (version_table(status)) }
@@ -207,14 +207,14 @@ pub(crate) fn update_page(
 fn window_form(view: &View, window: Result<&RollbackWindow, &str>) -> Html {
     let window = match window {
         Ok(window) => window,
-        Err(why) => return html! { p.pad.muted { "Unknown: " (localize(why)) } },
+        Err(why) => return html! { p.pad.muted { "Unknown: " (with_code(&localize(why))) } },
     };
     html! {
-        @if let Some(warning) = &window.warning { p.note.bad { (localize(warning)) } }
+        @if let Some(warning) = &window.warning { p.note.bad { (with_code(&localize(warning))) } }
         @if window.ends_at.is_some() {
             form.pad method="post" action="/cluster/update/finish" {
                 (view.csrf())
-                p { (localize(&window.summary)) }
+                p { (with_code(&localize(&window.summary))) }
                 @if let Some(text) = &window.mariadb { p { (with_code(&localize(text))) } }
                 (FormState::default().field("confirm", tr("Type \"finish\" to end the window now")).hint(tr("This cannot be undone. Take a backup first.")).required().text())
                 button.button.danger disabled[!view.writable] { "Finish update" }
@@ -248,7 +248,7 @@ fn image_forms(view: &View, image_url: &str) -> Html {
 fn start_form(view: &View, plan: Result<&UpdatePlan, &str>) -> Html {
     let plan = match plan {
         Ok(plan) => plan,
-        Err(why) => return html! { p.pad.muted { (localize(why)) } },
+        Err(why) => return html! { p.pad.muted { (with_code(&localize(why))) } },
     };
 
     html! {
@@ -285,11 +285,11 @@ fn rollout_progress(view: &View, update: &UpdateStatus) -> Html {
     html! {
         header { h2 { "Update to version " (update.version) } (labelled_badge(state, label))
             span.muted { "started " (view.timestamp(update.begun_ms / 1000)) } }
-        @if let Some(why) = &update.why { p.note.bad { (localize(why)) } }
+        @if let Some(why) = &update.why { p.note.bad { (with_code(&localize(why))) } }
         table {
             thead { tr { th { "Node" } th { "Previous version" } th { "Status" } } }
             tbody {
-                @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (step_label(&node.text)) } } }
+                @for node in &update.nodes { tr { td { (node.name) } td { (node.from) } td { (with_code(&step_label(&node.text))) } } }
             }
         }
     }

@@ -13,16 +13,18 @@ use elpis_store::secrets::OldNodeProblem;
 
 const NOT_MIGRATED: &str = "the database schema is not up to date; with an external database, run `elpis database migrate` and \
     wait up to five minutes";
+const MIGRATING: &str = "the database schema is still being updated";
 
 /// Returns why the window cannot end.
 async fn blocker(app: &App, state: WindowState) -> Result<Option<String>, ApiError> {
     if matches!(state, WindowState::Switching | WindowState::Switched) {
         return Ok(None);
     }
+    let outdated = if app.link.has_external_database() { NOT_MIGRATED } else { MIGRATING };
     Ok(nodes(app)
         .await?
         .blocker()
-        .or((state == WindowState::Migrating).then_some(NOT_MIGRATED))
+        .or((state == WindowState::Migrating).then_some(outdated))
         .map(str::to_owned))
 }
 

@@ -83,7 +83,17 @@ async fn an_operator_ends_the_window_once_the_schema_and_all_nodes_are_ready() {
     let mut web = WebClient::signed_in(&world).await;
     world.db.undo_migration("INSERT INTO tagent_data VALUES (1, 1000, 0, 1)").await.unwrap();
     let (code, text) = finish(&world, true).await;
-    assert!(code == 409 && text.contains("elpis database migrate"), "{text}");
+    assert!(code == 409 && text.contains("still being updated"), "{text}");
+    {
+        let mut map = world.map.lock().unwrap();
+        map.revision += 1;
+        map.database.as_mut().unwrap().mode = "endpoint".into();
+    }
+    web.wait_for(PAGE, "<code>elpis database migrate</code>").await;
+    let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
+    let form = |confirm: &str| format!("csrf={}&confirm={confirm}", session["csrf"].as_str().unwrap());
+    let refused = web.post("/cluster/update/finish", &form("finish")).await.text;
+    assert!(refused.contains("cannot end the rollback window") && !refused.contains("`elpis"), "{refused}");
     elpis_store::record_schema_complete(&world.db.endpoint()).await.unwrap();
 
     world.status.lock().unwrap()["nodes"][2]["state"] = json!("down");
@@ -93,10 +103,8 @@ async fn an_operator_ends_the_window_once_the_schema_and_all_nodes_are_ready() {
     web.wait_for(PAGE, "You can roll back until").await;
     assert_eq!(finish(&world, false).await.0, 422);
 
-    let session: Value = serde_json::from_str(&web.get("/api/v1/session").await.text).unwrap();
     for (confirm, expected) in [("no", 422), ("finish", 303)] {
-        let form = format!("csrf={}&confirm={confirm}", session["csrf"].as_str().unwrap());
-        assert_eq!(web.post("/cluster/update/finish", &form).await.status, expected);
+        assert_eq!(web.post("/cluster/update/finish", &form(confirm)).await.status, expected);
     }
     web.wait_for(PAGE, "Samples are being converted: about").await;
     let audit = "SELECT id_user FROM taudit WHERE operation='update finish' AND detail LIKE '%ended%'";
