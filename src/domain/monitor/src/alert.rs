@@ -26,7 +26,7 @@ mod smtp_relay;
 mod syslog_snmp;
 mod window;
 
-pub use aggregate::{Aggregate, AggregateBuilder, PeriodStart, SamplesLost};
+pub use aggregate::{Aggregate, AggregateBuilder, AggregateValue, PeriodStart};
 pub use calendar::{day_at, format_calendar, parse_calendar};
 pub use cascade::{CascadeNode, find_suppressing_ancestor};
 pub use command::CommandTarget;

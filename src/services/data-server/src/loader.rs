@@ -1,9 +1,9 @@
 //! A session's background reads: newly assigned shards, changed agents and aggregates.
 
 use crate::context::ServerContext;
-use crate::data::alerts::{AggregateError, AggregateRequests, AggregateResult};
+use crate::data::alerts::{AggregateRequests, AggregateResult};
 use crate::session::run_in_session;
-use elpis_monitor::alert::{Aggregate, AggregateRequest, AlertingConfig, CascadeNode, SamplesLost};
+use elpis_monitor::alert::{Aggregate, AggregateRequest, AggregateValue, AlertingConfig, CascadeNode};
 use elpis_monitor::{AgentId, GlobalSettings, ModuleId};
 use elpis_node_api::ClusterMap;
 use elpis_store::{LoadedAgent, MAX_AGGREGATE_MODULES, Store};
@@ -200,20 +200,18 @@ async fn aggregate_each(
     function: Aggregate,
     modules: &[ModuleId],
     period: (i64, i64),
-) -> Vec<Result<Option<f64>, AggregateError>> {
-    let result = |value: Option<&Result<f64, SamplesLost>>| {
-        value.copied().transpose().map_err(|SamplesLost| AggregateError::SamplesLost)
-    };
+) -> Vec<Result<AggregateValue, String>> {
     match store.aggregates(function, modules, period).await {
-        Ok(values) => return modules.iter().map(|id| result(values.get(id))).collect(),
+        Ok(values) => return values.into_iter().map(Ok).collect(),
         Err(error) if error.is_damaged_samples() && modules.len() > 1 => {}
-        Err(error) => return vec![Err(AggregateError::Unreadable(error.to_string())); modules.len()],
+        Err(error) => return vec![Err(error.to_string()); modules.len()],
     }
     let mut results = Vec::with_capacity(modules.len());
     for id in modules {
-        let values = store.aggregates(function, std::slice::from_ref(id), period).await;
-        let values = values.map_err(|error| AggregateError::Unreadable(error.to_string()));
-        results.push(values.and_then(|values| result(values.get(id))));
+        match store.aggregates(function, std::slice::from_ref(id), period).await {
+            Ok(values) => results.extend(values.into_iter().map(Ok)),
+            Err(error) => results.push(Err(error.to_string())),
+        }
     }
     results
 }
@@ -236,11 +234,9 @@ mod tests {
         db.execute("UPDATE tsample_block SET number_bits=9 WHERE id_agent_module=1").await.unwrap();
         let results =
             aggregate_each(&store, Aggregate::Max, &[ModuleId(1), ModuleId(2)], (at, at + 60)).await;
-        assert!(
-            matches!(&results[0], Err(AggregateError::Unreadable(why)) if why.contains("damaged")),
-            "{results:?}"
-        );
-        assert_eq!(results[1], Ok(Some(1.5)));
+        assert!(matches!(&results[0], Err(why) if why.contains("damaged")), "{results:?}");
+        let intact = Ok(AggregateValue { value: Some(1.5), has_loss: false });
+        assert_eq!(results[1], intact);
 
         db.execute("DELETE FROM tsample_block WHERE id_agent_module=1").await.unwrap();
         db.execute(&format!("INSERT INTO tjob_memory (name, value) VALUES ('lost_samples:1', '[{at}]')"))
@@ -248,7 +244,7 @@ mod tests {
             .unwrap();
         let results =
             aggregate_each(&store, Aggregate::Max, &[ModuleId(1), ModuleId(2)], (at + 30, at + 60)).await;
-        assert_eq!(results, [Err(AggregateError::SamplesLost), Ok(Some(1.5))]);
+        assert_eq!(results, [Ok(AggregateValue { value: None, has_loss: true }), intact]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! No reader lets a value last across a damaged block, before or after it is discarded.
 
-use elpis_monitor::alert::{Aggregate, SamplesLost};
+use elpis_monitor::alert::{Aggregate, AggregateValue};
 use elpis_monitor::graph::Window;
 use elpis_monitor::{AgentId, Module, ModuleId, ModuleType, Value};
 use elpis_store::testdb::TestDb;
@@ -94,13 +94,14 @@ async fn the_lost_time_is_unknown_to_every_reader() {
 
     discard(&store, &job).await;
     assert_unknown(&store, true).await;
-    for (function, period, expected) in [
-        (Aggregate::Avg, (LOST - HOUR, NEXT + HOUR), Ok(20.0)),
-        (Aggregate::Min, (LOST + DAY, NEXT + HOUR), Ok(30.0)),
-        (Aggregate::Max, (LOST + HOUR, LOST + 2 * HOUR), Err(SamplesLost)),
-        (Aggregate::Sum, (LOST + HOUR, LOST + 2 * HOUR), Err(SamplesLost)),
+    for (function, period, value) in [
+        (Aggregate::Avg, (LOST - HOUR, NEXT + HOUR), Some(20.0)),
+        (Aggregate::Min, (LOST + DAY, NEXT + HOUR), Some(30.0)),
+        (Aggregate::Max, (LOST + HOUR, LOST + 2 * HOUR), None),
+        (Aggregate::Sum, (LOST + HOUR, LOST + 2 * HOUR), None),
     ] {
-        assert_eq!(store.aggregates(function, &[ID], period).await.unwrap()[&ID], expected, "{function:?}");
+        let values = store.aggregates(function, &[ID], period).await.unwrap();
+        assert_eq!(values, [AggregateValue { value, has_loss: true }], "{function:?}");
     }
 }
 

@@ -158,7 +158,7 @@ async fn read_everything(store: &Store) -> Vec<String> {
     }
     for function in [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg] {
         let values = store.aggregates(function, &ids, span).await.unwrap();
-        results.push(format!("{function:?} {:?}", ids.map(|id| values.get(&id))));
+        results.push(format!("{function:?} {values:?}"));
     }
     let sparklines = store.sparklines(&[ModuleId(9), ModuleId(2)], window).await.unwrap();
     let history = reader.module_history(&modules[3], window).await.unwrap();

@@ -47,9 +47,14 @@ impl PeriodStart {
     }
 }
 
-/// An aggregate is unknown, because samples were lost and the period has no other value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SamplesLost;
+/// The aggregate of a period.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct AggregateValue {
+    /// `None` if the module has no known value in the period.
+    pub value: Option<f64>,
+    /// Whether samples of the period were lost, so that `value` is only that of the others.
+    pub has_loss: bool,
+}
 
 /// Calculates an aggregate from the samples since the start of a period. Those after its end count too, because an
 /// agent's clock may be slightly ahead. The time of lost samples is left out.
@@ -80,19 +85,16 @@ impl AggregateBuilder {
         AggregateBuilder { function, period, current, last: None, total, known_s: 0, has_loss: false }
     }
 
-    /// Returns the aggregate, or `None` if the module had no value in the period.
-    ///
-    /// # Errors
-    /// If it may have had one that is lost.
-    pub fn finish(mut self) -> Result<Option<f64>, SamplesLost> {
+    /// Returns the aggregate.
+    pub fn finish(mut self) -> AggregateValue {
         self.end_current(i64::MAX);
-        match (self.function, self.last) {
-            (_, None) if self.has_loss => Err(SamplesLost),
-            (Aggregate::Avg, Some(_)) if self.known_s > 0 => Ok(Some(self.total / self.known_s as f64)),
-            (Aggregate::Avg, last) => Ok(last),
-            (Aggregate::Sum, _) | (_, Some(_)) => Ok(Some(self.total)),
-            (_, None) => Ok(None),
-        }
+        let value = match (self.function, self.last) {
+            (Aggregate::Sum, None) if !self.has_loss => Some(0.0),
+            (Aggregate::Avg, Some(_)) if self.known_s > 0 => Some(self.total / self.known_s as f64),
+            (Aggregate::Avg, last) => last,
+            (_, last) => last.map(|_| self.total),
+        };
+        AggregateValue { value, has_loss: self.has_loss }
     }
 
     /// Counts the time for which the current value lasted. A sum has only the samples themselves.
@@ -173,7 +175,7 @@ mod tests {
             [Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Avg].map(|function| {
                 let mut builder = AggregateBuilder::new(function, (0, 100), carried);
                 samples.iter().for_each(|&(at, value)| builder.push(at, value));
-                builder.finish().unwrap()
+                builder.finish().value
             })
         };
         assert_eq!(of(Some(95.0), &[]), [0.0, 95.0, 95.0, 95.0].map(Some));
@@ -193,14 +195,15 @@ mod tests {
                 builder.finish()
             })
         };
-        let (known, lost) = (|value: f64| Ok(Some(value)), Err(SamplesLost));
-        assert_eq!(of(10, &[(90, 100.0)]), [100.0, 10.0, 100.0, 55.0].map(known));
-        assert_eq!(of(-5, &[(90, 100.0)]), [100.0; 4].map(known));
-        assert_eq!(of(10, &[]), [lost, known(10.0), known(10.0), known(10.0)]);
+        let rest = |value: f64| AggregateValue { value: Some(value), has_loss: true };
+        let lost = AggregateValue { value: None, has_loss: true };
+        assert_eq!(of(10, &[(90, 100.0)]), [100.0, 10.0, 100.0, 55.0].map(rest));
+        assert_eq!(of(-5, &[(90, 100.0)]), [100.0; 4].map(rest));
+        assert_eq!(of(10, &[]), [lost, rest(10.0), rest(10.0), rest(10.0)]);
         assert_eq!(of(0, &[]), [lost; 4]);
         assert_eq!(
             of(-2000, &[]),
-            [known(0.0), lost, lost, lost],
+            [AggregateValue { value: Some(0.0), has_loss: false }, lost, lost, lost],
             "a sum needs no samples of the day before"
         );
     }

@@ -3,7 +3,7 @@
 mod describe;
 mod parse;
 
-use super::{Aggregate, PeriodStart};
+use super::{Aggregate, AggregateValue, PeriodStart};
 use crate::{MissingData, Pattern, Status, parse_number};
 use serde::{Deserialize, Serialize};
 
@@ -153,6 +153,21 @@ impl Condition {
     pub(super) fn is_aggregate(&self) -> bool {
         matches!(self, Condition::Complex { .. })
     }
+
+    /// Returns whether lost samples could have met the condition, although the others do not.
+    pub(super) fn depends_on_loss(&self, aggregate: AggregateValue) -> bool {
+        use Comparison::{Greater, GreaterOrEqual, LessOrEqual, Lower};
+        let is_decided = match self {
+            // The current value is what is tested, and the remaining samples serve as its baseline.
+            Condition::Complex { value: None, .. } => true,
+            Condition::Complex { of, is, .. } => matches!(
+                (of, is),
+                (Aggregate::Min, Greater | GreaterOrEqual) | (Aggregate::Max, Lower | LessOrEqual)
+            ),
+            _ => return false,
+        };
+        aggregate.has_loss && !(is_decided && aggregate.value.is_some())
+    }
 }
 
 impl Comparison {
@@ -178,6 +193,24 @@ fn values_equal(left: &str, right: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lost_samples_matter_only_if_they_could_meet_the_condition() {
+        for (text, expected) in [
+            ("sum of today above 10", true),
+            ("avg of today below 10", true),
+            ("max of today above 10", true),
+            ("min of today below 10", true),
+            ("max of today below 10", false),
+            ("min of today above 10", false),
+            ("above avg of last 7 d", false),
+        ] {
+            let condition = Condition::parse(text).unwrap();
+            let depends = |value, has_loss| condition.depends_on_loss(AggregateValue { value, has_loss });
+            assert_eq!(depends(Some(10.0), true), expected, "{text}");
+            assert!(depends(None, true) && !depends(Some(10.0), false), "{text}");
+        }
+    }
 
     #[test]
     fn evaluates_parsed_conditions() {

@@ -8,7 +8,7 @@ mod safe_mode;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use aggregates::{AggregateError, AggregateRequests, AggregateResult};
+pub(crate) use aggregates::{AggregateRequests, AggregateResult};
 
 use crate::agent_cache::{AgentCache, ApplicableRules, CachedAgent, CachedModule};
 use crate::batch::BatchBuilder;

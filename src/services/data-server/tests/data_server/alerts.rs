@@ -285,7 +285,7 @@ async fn compound_alert_fires_while_its_condition_is_met() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rule_on_an_aggregate_fires_and_resolves_after_the_samples_are_stored() {
+async fn a_rule_on_an_aggregate_fires_after_the_samples_are_stored_and_resolves_unless_some_are_lost() {
     let mut fixture = Fixture::new().await;
     let (store, operator) =
         (fixture.db.store().await.unwrap(), Writer { name: "n1/console".into(), session: 1, incarnation: 1 });
@@ -303,11 +303,21 @@ async fn a_rule_on_an_aggregate_fires_and_resolves_after_the_samples_are_stored(
         .await;
     let trigger = "SELECT JSON_VALUE(news, '$.condition'), JSON_VALUE(news, '$.data') FROM tmessage";
     assert_eq!(fixture.db.rows(trigger).await.unwrap(), ["sum of last 1 h above 10|7.00000"]);
+    const RESOLVES: &str = "SELECT COUNT(*) FROM tmessage WHERE kind='recovered'";
+    const LOSS_EVENTS: &str = "SELECT COUNT(*) FROM tevent WHERE event LIKE '%damaged and discarded%'";
+    let loss = format!(
+        "INSERT INTO tjob_memory (name, value) SELECT CONCAT('lost_samples:', id_agent_module), '[{}]' \
+         FROM tagent_module WHERE name='errors'",
+        now - 60
+    );
+    fixture.db.execute(&loss).await.unwrap();
     fixture.report("web-1", &errors(-5)).await;
-    wait_until("the resolve for a sum of 8", async || {
-        query_number(&fixture.db, "SELECT COUNT(*) FROM tmessage WHERE kind='recovered'").await == 1
-    })
-    .await;
+    // The event and a resolve would be committed together.
+    wait_until("the event about the loss", async || query_number(&fixture.db, LOSS_EVENTS).await == 1).await;
+    assert_eq!(query_number(&fixture.db, RESOLVES).await, 0, "the lost samples may make up the difference");
+    fixture.db.execute("DELETE FROM tjob_memory WHERE name LIKE 'lost_samples:%'").await.unwrap();
+    fixture.report("web-1", &errors(1)).await;
+    wait_until("the resolve for a sum of 9", async || query_number(&fixture.db, RESOLVES).await == 1).await;
     stop.cancel();
     server.await.unwrap();
 }

@@ -4,8 +4,7 @@ use crate::db::pool::QUERY_TIMEOUT;
 use crate::monitoring::graphs::samples::scan::{ScanLimits, scan_timeout};
 use crate::{Store, StoreError, boxed};
 use elpis_monitor::ModuleId;
-use elpis_monitor::alert::{Aggregate, AggregateBuilder, SamplesLost};
-use std::collections::HashMap;
+use elpis_monitor::alert::{Aggregate, AggregateBuilder, AggregateValue};
 
 /// Maximum number of modules that share one timeout. Each may have a month of samples.
 pub const MAX_AGGREGATE_MODULES: usize = 32;
@@ -16,16 +15,15 @@ const LOOKBACK_S: i64 = 2 * 86_400;
 const LOOKAHEAD_S: i64 = 86_400;
 
 impl Store {
-    /// Returns an aggregate for each of at most [`MAX_AGGREGATE_MODULES`] modules over a period in Unix
-    /// seconds, both ends included. Modules without a value in the period are omitted. Samples that were
-    /// archived to the history database are not read.
+    /// Returns an aggregate for each of at most [`MAX_AGGREGATE_MODULES`] modules, in their order, over a period
+    /// in Unix seconds, both ends included. Samples that were archived to the history database are not read.
     #[boxed]
     pub async fn aggregates(
         &self,
         function: Aggregate,
         modules: &[ModuleId],
         (from, to): (i64, i64),
-    ) -> Result<HashMap<ModuleId, Result<f64, SamplesLost>>, StoreError> {
+    ) -> Result<Vec<AggregateValue>, StoreError> {
         let reader = self.sample_reader();
         let carried = reader.last_unarchived(modules, from - LOOKBACK_S..from).await?;
         let builder = |id| {
@@ -45,7 +43,6 @@ impl Store {
             let text = "some of the module's samples are damaged; run `elpis job run compaction`, then `elpis database show`";
             return Err(crate::db::samples::damaged(text.to_owned()).into());
         }
-        let results = modules.iter().zip(scanned);
-        Ok(results.filter_map(|(id, one)| Some((*id, one.sink.finish().transpose()?))).collect())
+        Ok(scanned.into_iter().map(|one| one.sink.finish()).collect())
     }
 }

@@ -182,8 +182,8 @@ async fn aggregates_are_time_weighted() {
     {
         let values = world.store.aggregates(function, &[load, idle], (NOW - 100, NOW)).await.unwrap();
         assert_eq!(
-            (values[&load], values.get(&idle)),
-            (Ok(expected), (function == Aggregate::Sum).then_some(&Ok(0.0))),
+            (values[0].value, values[1].value),
+            (Some(expected), (function == Aggregate::Sum).then_some(0.0)),
             "{function:?}"
         );
     }

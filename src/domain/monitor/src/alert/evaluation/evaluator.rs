@@ -236,6 +236,7 @@ impl Evaluator {
         });
         let verdict = match exclusion {
             Some(_) => Verdict::Indeterminate,
+            None if subject.state.missing_data() == Some(MissingData::Unmet) => Verdict::NotMet,
             None => match subject.test((rule.id, condition), cause, was_met, ctx) {
                 Verdict::Met if condition.tests_status() && !was_met && self.is_old_gap(subject) => {
                     Verdict::Indeterminate
@@ -243,13 +244,17 @@ impl Evaluator {
                 verdict => verdict,
             },
         };
-        if let (Condition::Complex { of, since, .. }, Verdict::Met | Verdict::NotMet) = (condition, verdict) {
-            if !matches!(cause, Cause::Aggregate { .. }) {
+        if let Condition::Complex { of, since, .. } = condition {
+            let is_read = matches!(cause, Cause::Aggregate { .. });
+            if !is_read && matches!(verdict, Verdict::Met | Verdict::NotMet) {
                 let (agent, has_new_sample) = (subject.agent.id, matches!(cause, Cause::Sample { .. }));
                 let request = AggregateRequest { agent, key, function: *of, since: *since, has_new_sample };
                 output.aggregate_requests.push(request);
             }
-            wakeup.no_later_than((verdict == Verdict::Met).then_some(ctx.now + AGGREGATE_REFRESH_S));
+            // An alert that lost samples keep open ends once they have left the period.
+            let is_open =
+                verdict == Verdict::Met || (is_read && was_met && verdict == Verdict::Indeterminate);
+            wakeup.no_later_than(is_open.then_some(ctx.now + AGGREGATE_REFRESH_S));
         }
         // Fast path: applies to most modules most of the time.
         if before.is_none() && verdict != Verdict::Met {

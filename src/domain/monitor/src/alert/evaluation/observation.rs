@@ -1,6 +1,6 @@
 //! Evaluates a rule's condition for a module, and estimates how many consecutive samples have met it.
 
-use crate::alert::{Condition, Sample};
+use crate::alert::{AggregateValue, Condition, Sample};
 use crate::check::device_outage::Siblings;
 use crate::check::http::outage::UrlOutage;
 use crate::safe_mode::is_paused;
@@ -40,8 +40,8 @@ pub enum Cause<'a> {
     Aggregate {
         /// The rule's id.
         rule: u32,
-        /// `None` if no sample is stored in the period.
-        value: Option<f64>,
+        /// The result.
+        aggregate: AggregateValue,
         /// Whether a sample has arrived since the last aggregate.
         has_new_sample: bool,
     },
@@ -175,9 +175,13 @@ impl Subject<'_> {
             aggregate: None,
         };
         let is_met = match cause {
-            Cause::Aggregate { rule: requested, value, .. } if requested == rule => {
-                sample.aggregate = value;
-                condition.is_met(&sample)
+            Cause::Aggregate { rule: requested, aggregate, .. } if requested == rule => {
+                sample.aggregate = aggregate.value;
+                let is_met = condition.is_met(&sample);
+                if !is_met && condition.depends_on_loss(aggregate) {
+                    return Verdict::Indeterminate;
+                }
+                is_met
             }
             Cause::Sample { previous } if !condition.is_aggregate() => {
                 sample.previous = previous;

@@ -5,8 +5,8 @@ use super::{Alerts, EvalContext};
 use crate::agent_cache::AgentCache;
 use crate::batch::BatchBuilder;
 use crate::data::evaluation::error_event;
-use elpis_monitor::alert::{AggregateRequest, AlertKey, Cause};
-use std::collections::{HashMap, VecDeque};
+use elpis_monitor::alert::{AggregateRequest, AggregateValue, AlertKey, Cause};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 /// Maximum number of requests per read.
 const MAX_REQUESTS: usize = 256;
@@ -17,32 +17,8 @@ const RETRY_DELAY_MS: i64 = 2_000;
 /// Minimum interval between events about failed reads, in milliseconds.
 const ERROR_EVENT_INTERVAL_MS: i64 = 3_600_000;
 
-/// Why a request has no result. Its rule keeps its state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum AggregateError {
-    Unreadable(String),
-    /// The period's samples were discarded, and none has been stored since.
-    SamplesLost,
-}
-
-impl AggregateError {
-    fn event_text(&self) -> String {
-        match self {
-            AggregateError::Unreadable(error) => format!(
-                "an alert rule is not evaluated, because its aggregate could not be read ({error}); if this persists, \
-                 give the rule a shorter period"
-            ),
-            AggregateError::SamplesLost => {
-                "an alert rule is not evaluated until the module stores its next sample, \
-                because those of the rule's period were damaged and discarded"
-                    .to_owned()
-            }
-        }
-    }
-}
-
 /// A request with its aggregate value or read error.
-pub(crate) type AggregateResult = (AggregateRequest, Result<Option<f64>, AggregateError>);
+pub(crate) type AggregateResult = (AggregateRequest, Result<AggregateValue, String>);
 /// The requests of one read.
 pub(crate) type AggregateRequests = Vec<AggregateRequest>;
 
@@ -64,6 +40,8 @@ pub(in crate::data) struct AggregateQueue {
     phase: Phase,
     next_read_ms: i64,
     next_report_ms: i64,
+    /// The alerts whose periods have lost samples, which an event has reported.
+    with_loss: HashSet<AlertKey>,
 }
 
 impl AggregateQueue {
@@ -73,6 +51,25 @@ impl AggregateQueue {
             None => self.order.push_back(request.key),
         }
         self.requests.insert(request.key, request);
+    }
+
+    /// Queues a failed request again. Returns whether an event about failed reads is due.
+    fn retry(&mut self, request: AggregateRequest, now_ms: i64) -> bool {
+        self.push(request);
+        self.next_read_ms = self.next_read_ms.max(now_ms + RETRY_DELAY_MS);
+        let is_due = now_ms >= self.next_report_ms;
+        if is_due {
+            self.next_report_ms = now_ms + ERROR_EVENT_INTERVAL_MS;
+        }
+        is_due
+    }
+
+    /// Records whether an alert's period has lost samples, and returns whether that is new.
+    fn is_new_loss(&mut self, key: AlertKey, has_loss: bool) -> bool {
+        if !has_loss {
+            self.with_loss.remove(&key);
+        }
+        has_loss && self.with_loss.insert(key)
     }
 
     /// Returns the requests to read now. `required` is the number of batches that cover all samples so far,
@@ -94,8 +91,8 @@ impl AggregateQueue {
 }
 
 impl Alerts {
-    /// Evaluates the modules whose aggregates were read. A failed request is retried and reported in an
-    /// event.
+    /// Evaluates the modules whose aggregates were read. A failed request is retried. Events report failures
+    /// and lost samples.
     pub(in crate::data) fn apply_aggregates(
         &mut self,
         cache: &mut AgentCache,
@@ -114,28 +111,37 @@ impl Alerts {
                 continue;
             };
             let Some(index) = agent.module_index(module) else { continue };
-            let error = match result {
-                Ok(value) => {
-                    self.evaluate(
-                        agent,
-                        index,
-                        Cause::Aggregate { rule, value, has_new_sample },
-                        eval,
-                        batch,
-                    );
-                    continue;
-                }
-                Err(error) => error,
-            };
             let queue = &mut self.aggregates;
-            queue.push(request);
-            queue.next_read_ms = queue.next_read_ms.max(now_ms + RETRY_DELAY_MS);
-            if now_ms >= queue.next_report_ms {
-                queue.next_report_ms = now_ms + ERROR_EVENT_INTERVAL_MS;
+            let text = match &result {
+                Ok(aggregate) => queue.is_new_loss(request.key, aggregate.has_loss).then(loss_text),
+                Err(error) => queue.retry(request, now_ms).then(|| failure_text(error)),
+            };
+            if let Some(text) = text {
                 let name = agent.modules.get(index).map_or("", |cached| &cached.settings.name);
-                let text = error.event_text();
                 batch.add_event(error_event(Some(&agent.agent), Some(module), name, &text, eval.0.now));
+            }
+            if let Ok(aggregate) = result {
+                self.evaluate(
+                    agent,
+                    index,
+                    Cause::Aggregate { rule, aggregate, has_new_sample },
+                    eval,
+                    batch,
+                );
             }
         }
     }
+}
+
+fn failure_text(error: &str) -> String {
+    format!(
+        "an alert rule is not evaluated, because its aggregate could not be read ({error}); if this persists, \
+         give the rule a shorter period"
+    )
+}
+
+fn loss_text() -> String {
+    "samples in an alert rule's period were damaged and discarded; the rule uses the others, and an alert that may \
+     depend on the lost ones stays open until they have left the period"
+        .to_owned()
 }
