@@ -62,20 +62,22 @@ statements! {
     /// that one channel's backlog cannot hide the notifications of others. A notification is also skipped
     /// while an earlier one for the same alert awaits a retry, so that the resolve arrives last. After a storm, the
     /// index still has the entries of sent notifications and the statistics are outdated. Without the hints, the optimizer
-    /// would read the whole log, in the subqueries once per row.
-    DUE = "SELECT id, id_alert_action, kind, id_agent, id_agent_module, id_alert_template, reference, queued_ms, due_ms, \
-        tried_ms, gather, letter, tries, repeated, rest, token, news, IF(kind='recovered', COALESCE((SELECT MAX(f.sent_ms) \
+    /// would read the whole log, in the subqueries once per row. A backlog is sorted by its index entries, in `q`, so that
+    /// reading its rows ends at the limit.
+    DUE = "SELECT m.id, m.id_alert_action, m.kind, m.id_agent, m.id_agent_module, m.id_alert_template, m.reference, m.queued_ms, \
+        m.due_ms, m.tried_ms, m.gather, m.letter, m.tries, m.repeated, m.rest, m.token, m.news, IF(m.kind='recovered', COALESCE((SELECT MAX(f.sent_ms) \
         FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
         AND f.id_alert_action=m.id_alert_action AND f.kind='fired' AND f.reference=m.reference), 0), 0), \
-        IF(kind='recovered', (SELECT CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED) \
+        IF(m.kind='recovered', (SELECT CAST(IF(JSON_VALID(f.news), JSON_EXTRACT(f.news, '$.member'), NULL) AS UNSIGNED) \
         FROM tmessage f FORCE INDEX (once) WHERE f.id_agent_module=m.id_agent_module AND f.id_alert_template=m.id_alert_template \
         AND f.id_alert_action=m.id_alert_action AND f.kind='fired' AND f.reference=m.reference AND f.tries>0 \
         ORDER BY f.id DESC LIMIT 1), NULL) \
-        FROM tmessage m FORCE INDEX (state) WHERE state='queued' \
-        AND NOT JSON_CONTAINS(?, CAST(m.id_alert_action AS CHAR)) AND (due_ms<=? OR (gather=1 AND later=0 AND letter=0 AND due_ms<=?)) \
-        AND NOT EXISTS (SELECT 1 FROM tmessage o FORCE INDEX (once) WHERE o.id_agent_module=m.id_agent_module AND m.id_agent_module>0 \
-        AND o.id_alert_template=m.id_alert_template AND o.id_alert_action=m.id_alert_action AND o.id<m.id AND o.state='queued' \
-        AND o.letter>0 AND o.due_ms>?) ORDER BY m.due_ms>?, id LIMIT ?";
+        FROM tmessage q FORCE INDEX (state) STRAIGHT_JOIN tmessage m FORCE INDEX (PRIMARY) ON m.id=q.id \
+        LEFT JOIN (SELECT id_agent_module, id_alert_template, id_alert_action, MIN(id) AS id FROM tmessage FORCE INDEX (state) \
+        WHERE state='queued' AND due_ms>? AND letter>0 AND id_agent_module>0 GROUP BY 1, 2, 3) o ON o.id_agent_module=m.id_agent_module \
+        AND o.id_alert_template=m.id_alert_template AND o.id_alert_action=m.id_alert_action AND o.id<m.id \
+        WHERE q.state='queued' AND q.due_ms<=? AND NOT JSON_CONTAINS(?, CAST(m.id_alert_action AS CHAR)) \
+        AND (m.due_ms<=? OR (m.gather=1 AND m.later=0 AND m.letter=0)) AND o.id IS NULL ORDER BY q.due_ms>?, q.id LIMIT ?";
     /// A trigger for a rotation records the member who is on call in its payload, as `member`. Its resolve goes there.
     CLAIM = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id BIGINT UNSIGNED PATH '$.i', l BIGINT UNSIGNED PATH '$.l')) v \
         STRAIGHT_JOIN tmessage m ON m.id=v.id SET m.state=?, m.letter=v.l, m.tries=m.tries+1, \
@@ -195,7 +197,7 @@ pub struct DeliveryResult {
     pub state: DeliveryState,
     /// Human-readable result.
     pub result: String,
-    /// Email addresses that have not accepted the notification yet; empty = all.
+    /// Email addresses that have not accepted the notification. Empty = all, or none if it is sent.
     pub pending_recipients: String,
 }
 
@@ -394,10 +396,11 @@ impl Store {
         now_ms: i64,
         busy: &[u32],
     ) -> Result<Vec<QueuedNotification>, StoreError> {
-        let mut conn = self.acquire().await?;
+        // Otherwise, each poll that times out would leave a query running, and slow down the next.
+        let mut conn = Store::cancel_queries_on_drop(self.acquire()).await?;
         let busy = serde_json::Value::from(busy.to_vec()).to_string();
         run!(conn, "reading notifications", |c| {
-            let query = sqlx::query(DUE).bind(&busy).bind(now_ms).bind(now_ms + MAX_GROUP_WAIT_MS);
+            let query = sqlx::query(DUE).bind(now_ms).bind(now_ms + MAX_GROUP_WAIT_MS).bind(&busy);
             let query = query.bind(now_ms).bind(now_ms).bind(MAX_CLAIMED);
             let rows = query.fetch_all(&mut *c).await?;
             let mut waiting: Vec<QueuedNotification> =

@@ -100,4 +100,16 @@ async fn the_work_for_a_storm_does_not_grow_with_its_size() {
     assert_eq!(world.store.due_notifications(&world.worker, NOW_MS + 60_000, &[]).await.unwrap(), []);
     let dropped = world.db.rows("SELECT COUNT(*) FROM tmessage WHERE state='dropped'").await.unwrap();
     assert_eq!(dropped, ["5100"]);
+
+    // A flapping module has a long log and a backlog. A poll reads the backlog's index, and only the rows that it returns.
+    let flaps = format!(
+        "INSERT INTO tmessage (id_agent_module, id_alert_template, id_alert_action, kind, reference, state, queued_ms, due_ms, news) \
+         SELECT 9000, 1, 1, 'fired', seq, IF(seq>500, 'queued', 'sent'), {NOW_MS}, {NOW_MS}, '{{}}' FROM seq_1_to_30000"
+    );
+    world.db.execute(&flaps).await.unwrap();
+    let before = world.counter("Handler_read%").await;
+    let due = world.store.due_notifications(&world.worker, NOW_MS, &[]).await.unwrap();
+    let reads = world.counter("Handler_read%").await - before;
+    assert!(due.iter().map(|one| one.reference).eq(501..=5_500));
+    assert!(reads < 80_000, "{reads} rows were read");
 }
