@@ -132,7 +132,8 @@ impl DatabaseDir {
     /// once per cycle of that log.
     ///
     /// The binary log cache holds a data server's batch, which would otherwise pass through a temporary file.
-    /// The limit on prepared statements lets every connection fill the store's cache of 200.
+    /// The limit on prepared statements lets every connection fill the store's cache of 200. The default buffers for
+    /// MyISAM, which no table uses, and for the redo log would take another 40 MiB.
     fn render_config(&self, memory_mib: u32, disk: u64) -> String {
         let (data, tmp) = (self.data_dir(), self.path("tmp"));
         let pool_mib = u64::from(memory_mib);
@@ -156,7 +157,7 @@ impl DatabaseDir {
              innodb-log-file-size={redo_mib}M\ninnodb-buffer-pool-dump-at-shutdown=0\n\
              innodb-buffer-pool-load-at-startup=0\ninnodb-autoextend-increment=8\ntransaction-isolation=READ-COMMITTED\n\
              max-allowed-packet=64M\nmax-connections=400\nmax-prepared-stmt-count=100000\n\
-             query-cache-size=0\nperformance-schema=OFF\n",
+             innodb-log-buffer-size=8M\nkey-buffer-size=1M\nquery-cache-size=0\nperformance-schema=OFF\n",
             data.display(),
             tmp.display(),
             self.socket().display(),
