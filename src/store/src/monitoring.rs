@@ -25,6 +25,7 @@ pub(crate) mod problems;
 pub(crate) mod queries;
 pub mod saved_graphs;
 pub(crate) mod scoped;
+mod secret_traces;
 pub(crate) mod self_monitoring;
 pub(crate) mod suggestions;
 pub mod traps;
@@ -43,6 +44,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     incidents::ENTITY,
     problem_records::ENTITY,
     saved_graphs::ENTITY,
+    secret_traces::ENTITY,
     traps::ENTITY,
     alerts::ENTITY,
     CORE,

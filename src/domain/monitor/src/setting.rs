@@ -64,6 +64,11 @@ impl FieldType {
         }
     }
 
+    /// Returns whether a value has a part that is masked when it is displayed, or that the store has already concealed.
+    pub fn masks(self, value: &str) -> bool {
+        matches!(self, FieldType::Url(secrets) if secrets.mask(value) != value || secrets.is_masked(value))
+    }
+
     /// Returns whether a stored value of this type must not be displayed.
     pub fn hides(self, value: &str) -> bool {
         match self {

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod conceal;
 mod demand;
 mod document;
 mod expand;
@@ -16,6 +17,7 @@ mod template;
 mod validate;
 mod variables;
 
+pub use conceal::conceal_variables;
 pub use demand::{Walk, WalkRequest};
 pub use document::MAX_TEMPLATE_BYTES;
 pub use expand::ExpandedCheck;

@@ -2,7 +2,7 @@
 
 use crate::document::LIMITS;
 use crate::{Template, Values};
-use elpis_monitor::check::definition::parse_host_port;
+use elpis_monitor::check::definition::{OMITTED_TEXT, parse_host_port};
 use elpis_monitor::parse_number;
 use elpis_monitor::setting::parse_line;
 use elpis_monitor::tags::Tags;
@@ -104,6 +104,7 @@ impl Variable {
         let value = parse_line(input, MAX_VALUE_CHARS).map_err(|why| invalid(&why))?;
         let is_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         match self.kind {
+            _ if value == OMITTED_TEXT => Err(invalid("enter the value that … stands for")),
             VariableKind::Number if parse_number(&value).is_none() => Err(invalid("enter a number")),
             VariableKind::Credential
                 if value.len() > MAX_CREDENTIAL_NAME_BYTES || !value.chars().all(is_name) =>

@@ -11,7 +11,7 @@ use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::alerts::tag_access;
 use crate::{
-    Applied, AuditAction, Command, RULE_SETTINGS, RuleSettings, Scope, ScopedStore, Store, StoreError, boxed,
+    Applied, AuditAction, Command, RULE_SETTINGS, RuleSettings, ScopedStore, Store, StoreError, boxed,
 };
 use async_trait::async_trait;
 use elpis_agent_protocol::sha256_hex;
@@ -50,7 +50,7 @@ pub struct TemplateRow {
     pub group: String,
     /// Whether it is part of the product, and therefore read-only.
     pub shipped: bool,
-    /// The YAML document.
+    /// The YAML document, or [`HIDDEN_VALUE`](crate::HIDDEN_VALUE) if it has arguments that the reader may not see.
     pub source: String,
     /// The template, or why this version cannot read it.
     pub template: Result<Template, String>,
@@ -264,15 +264,24 @@ impl Command for DeleteTemplate {
     }
 }
 
-fn to_row(catalog: &Catalog, stored: &StoredTemplate, scope: &Scope) -> TemplateRow {
+fn to_row(catalog: &Catalog, stored: &StoredTemplate, reader: &Store) -> TemplateRow {
+    let (mut template, editable) = (stored.parse().map(Arc::unwrap_or_clone), reader.editable());
+    // Whoever may apply a template can edit the checks that it adds.
+    let may_apply = !editable.is_empty() && catalog.is_template_visible(stored, editable);
+    let is_concealed = stored.id != 0
+        && !may_apply
+        && template.as_mut().map_or(true, |template| {
+            template.conceal();
+            template.source.is_empty()
+        });
     TemplateRow {
         id: stored.id,
         name: stored.name.clone(),
         group: catalog.group_name(stored.group),
         shipped: stored.id == 0,
-        source: stored.source.clone(),
-        template: stored.parse().map(Arc::unwrap_or_clone),
-        policies: catalog.visible_users(&stored.name, scope),
+        source: if is_concealed { crate::HIDDEN_VALUE.to_owned() } else { stored.source.clone() },
+        template,
+        policies: catalog.visible_users(&stored.name, reader.scope()),
         updated_at: stored.updated_at,
     }
 }
@@ -285,7 +294,7 @@ impl Store {
         let mut rows = Vec::new();
         for stored in &catalog.templates {
             if catalog.is_template_visible(stored, self.scope()) {
-                rows.push(to_row(&catalog, stored, self.scope()));
+                rows.push(to_row(&catalog, stored, self));
                 // Parsing all of them can take long, and the caller may have given up.
                 tokio::task::yield_now().await;
             }
@@ -297,7 +306,7 @@ impl Store {
     #[boxed]
     pub async fn template(&self, name: &str) -> Result<TemplateRow, StoreError> {
         let catalog = read!(self, "reading a template", |c| Catalog::load(c).await)?;
-        Ok(to_row(&catalog, catalog.visible_template(name, self.scope())?, self.scope()))
+        Ok(to_row(&catalog, catalog.visible_template(name, self.scope())?, self))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::db::like::contains_pattern;
 use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
-use crate::{CommitError, Store, StoreError, Writer, boxed};
+use crate::{CommitError, Scope, Store, StoreError, Writer, boxed};
 use arguments::quoting;
 use elpis_monitor::setting::compat::current_name;
 use sqlx::mysql::{MySql, MySqlArguments, MySqlConnection, MySqlRow};
@@ -115,13 +115,14 @@ pub struct AuditFilter {
 impl AuditFilter {
     /// Returns the IDs of the entries that the search finds only by a masked secret, separated by commas. Listing or counting
     /// them would confirm a guess of the secret.
-    async fn found_by_secret(&self, c: &mut MySqlConnection) -> Result<String, StoreError> {
+    async fn found_by_secret(&self, c: &mut MySqlConnection, editable: &Scope) -> Result<String, StoreError> {
         if self.search.is_empty() {
             return Ok(String::new());
         }
         let rows = self.bind(LIST_QUOTING, String::new()).bind(MAX_ROWS).fetch_all(&mut *c).await?;
         let rows = rows.iter().map(parse_row).collect::<Result<Vec<_>, _>>()?;
-        let (masked, search) = (arguments::masked_summaries(c, &rows).await?, self.search.to_lowercase());
+        let (masked, search) =
+            (arguments::masked_summaries(c, &rows, editable).await?, self.search.to_lowercase());
         let is_shown = |row: &AuditRow, summary: &str| {
             summary.to_lowercase().contains(&search)
                 || row.operation.contains(&search)
@@ -313,11 +314,11 @@ impl Store {
     #[boxed]
     pub async fn audit(&self, f: &AuditFilter) -> Result<Vec<AuditRow>, StoreError> {
         read!(self, "reading the audit log", |c| {
-            let excluded = Box::pin(f.found_by_secret(c)).await?;
+            let excluded = Box::pin(f.found_by_secret(c, self.editable())).await?;
             let query = f.bind(LIST, excluded).bind(f.limit.clamp(1, MAX_ROWS)).bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
             let mut rows = rows.iter().map(parse_row).collect::<Result<Vec<_>, _>>()?;
-            let mut masked = arguments::masked_summaries(c, &rows).await?;
+            let mut masked = arguments::masked_summaries(c, &rows, self.editable()).await?;
             for row in &mut rows {
                 if let Some(summary) = masked.remove(&row.id) {
                     row.summary = summary;
@@ -331,7 +332,7 @@ impl Store {
     #[boxed]
     pub async fn audit_count(&self, f: &AuditFilter) -> Result<u64, StoreError> {
         read!(self, "counting audit log entries", |c| {
-            let excluded = Box::pin(f.found_by_secret(c)).await?;
+            let excluded = Box::pin(f.found_by_secret(c, self.editable())).await?;
             let row = f.bind(COUNT, excluded).fetch_one(&mut *c).await?;
             let count = Reader::new(&row).take::<i64>()?;
             Ok(count.unsigned_abs())
@@ -342,20 +343,24 @@ impl Store {
     #[boxed]
     pub async fn audit_detail(&self, id: u64) -> Result<Vec<AuditChange>, StoreError> {
         read!(self, "reading the audit log", |c| {
-            let mut affected = detail(c, id).await?;
+            let mut affected = detail(c, id, self.editable()).await?;
             arguments::mask_names(&mut affected);
             Ok(affected)
         })
     }
 }
 
-pub(crate) async fn detail(c: &mut MySqlConnection, id: u64) -> Result<Vec<AuditChange>, StoreError> {
+pub(crate) async fn detail(
+    c: &mut MySqlConnection,
+    id: u64,
+    editable: &Scope,
+) -> Result<Vec<AuditChange>, StoreError> {
     let detail: Option<String> = sqlx::query_scalar(DETAILS).bind(id).fetch_optional(&mut *c).await?;
     let detail = detail.ok_or_else(|| StoreError::NotFound(format!("audit log entry {id}")))?;
     let mut affected: Vec<AuditChange> = crate::db::json::parse_or_log(&detail, "taudit.detail", id);
     let objects: Vec<&AuditChange> = affected.iter().collect();
     let plugins = arguments::Plugins::read(c, &objects).await?;
-    arguments::mask_settings(&mut affected, &plugins);
+    arguments::mask_settings(&mut affected, &plugins, editable);
     Ok(affected)
 }
 

@@ -38,7 +38,14 @@ tokio::task_local! {
 
 /// This process's handle to the database. Clones share the pool and all state.
 #[derive(Clone)]
-pub struct Store(pub(crate) Arc<Inner>, Scope);
+pub struct Store(pub(crate) Arc<Inner>, Reader);
+
+/// On whose behalf a handle reads.
+#[derive(Clone)]
+struct Reader {
+    visible: Scope,
+    editable: Scope,
+}
 
 pub(crate) struct Inner {
     pool: RwLock<Pool>,
@@ -124,19 +131,30 @@ impl Store {
             key_cache: Arc::default(),
             entities: EntityState::default(),
         };
-        let store = Store(Arc::new(inner), Scope::All);
+        let store = Store(Arc::new(inner), Reader { visible: Scope::All, editable: Scope::All });
         store.ping().await?;
         Ok(store)
     }
 
     /// Returns a handle whose scoped reads return only the objects in `scope`.
     pub(crate) fn with_scope(&self, scope: Scope) -> Store {
-        Store(self.0.clone(), scope)
+        Store(self.0.clone(), Reader { visible: scope, editable: self.1.editable.clone() })
+    }
+
+    /// Returns a handle whose reads conceal the arguments of the plugin checks outside `editable`.
+    pub(crate) fn with_editable(self, editable: Scope) -> Store {
+        Store(self.0, Reader { editable, ..self.1 })
+    }
+
+    /// Returns the groups whose checks the reader may edit. Elsewhere, a read that returns a plugin's arguments must
+    /// [conceal](elpis_monitor::plugin::secrets::conceal) them.
+    pub(crate) fn editable(&self) -> &Scope {
+        &self.1.editable
     }
 
     /// Returns the groups to which this handle's scoped reads are limited.
     pub(crate) fn scope(&self) -> &Scope {
-        &self.1
+        &self.1.visible
     }
 
     /// Switches to the endpoint of a new epoch. Running work is aborted (its outcome may be unknown), all

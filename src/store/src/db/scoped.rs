@@ -78,6 +78,7 @@ impl ScopedStore {
         token_owner: Option<String>,
     ) -> ScopedStore {
         let (scope, write_scope) = (access.scope(Permission::View), access.scope(permission));
+        let store = store.with_editable(access.scope(Permission::EditChecks));
         ScopedStore { store, scope, write_scope, access: Some(access), token_owner, cluster: None }
     }
 

@@ -265,6 +265,8 @@ impl Command for ReportExposedSecrets {
             warnings.extend(texts.map(|text| events::warning(GroupId(0), text, now)));
         }
         events::insert(c, &warnings).await?;
+        let former = self.exposed.iter().map(|one| (one.id, one.name.as_str())).collect();
+        affected.extend(Box::pin(super::secret_traces::erase(c, &former)).await?);
         affected.push(AuditChange::new(AuditAction::Run, "job", 0, "search for exposed secrets"));
         Ok(Applied { output: (), affected })
     }

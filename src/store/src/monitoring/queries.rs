@@ -137,16 +137,17 @@ pub(crate) async fn module_row(
     c: &mut MySqlConnection,
     id: ModuleId,
 ) -> Result<Option<ModuleRow>, StoreError> {
-    module_row_in(c, &Scope::All, id).await
+    module_row_in(c, &Scope::All, &Scope::All, id).await
 }
 
 async fn module_row_in(
     c: &mut MySqlConnection,
     scope: &Scope,
+    editable: &Scope,
     id: ModuleId,
 ) -> Result<Option<ModuleRow>, StoreError> {
     let row = sqlx::query(MODULE).bind(id.0).bind_scope(scope).fetch_optional(&mut *c).await?;
-    Ok(rows::modules(c, &Vec::from_iter(row)).await?.pop())
+    Ok(rows::modules(c, &Vec::from_iter(row), editable).await?.pop())
 }
 
 impl Store {
@@ -304,7 +305,7 @@ impl Store {
                 .bind(f.limit.min(MAX_ROWS))
                 .bind(f.offset);
             let rows = query.fetch_all(&mut *c).await?;
-            rows::modules(c, &rows).await
+            rows::modules(c, &rows, self.editable()).await
         })
     }
 
@@ -313,14 +314,14 @@ impl Store {
     pub async fn compound_modules(&self) -> Result<Vec<ModuleRow>, StoreError> {
         read!(self, "reading modules", |c| {
             let rows = sqlx::query(COMPOUND_MODULES).fetch_all(&mut *c).await?;
-            rows::modules(c, &rows).await
+            rows::modules(c, &rows, self.editable()).await
         })
     }
 
     /// Returns one module with its state.
     #[boxed]
     pub async fn module(&self, id: ModuleId) -> Result<Option<ModuleRow>, StoreError> {
-        read!(self, "reading a module", |c| module_row_in(c, self.scope(), id).await)
+        read!(self, "reading a module", |c| module_row_in(c, self.scope(), self.editable(), id).await)
     }
 
     /// Returns all groups, sorted by name. A group whose parent is outside the scope appears to have none.

@@ -35,7 +35,8 @@ impl Command for Undo {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<bool>, TxAbort> {
-        let (affected, view) = (audit::detail(c, self.0).await?, CommandScope::current().view);
+        let (affected, view) =
+            (audit::detail(c, self.0, &crate::Scope::All).await?, CommandScope::current().view);
         if view.is_all() {
             return Undo::revert(c, &affected, now).await;
         }

@@ -286,6 +286,11 @@ async fn render(view: &View, mut form: FormState, outcome: Html) -> Result<Respo
     let consequences = consequences(view, &store, &form, &groups).await?;
     held_secrets::hold(&mut form, &check_fields::secret_fields(), view.caller.name())?;
     let (kind, is_push) = (check_fields::kind(&form), form.get("type") == "push");
+    let name_hint = if form.get("type") == "plugin" {
+        tr("Defaults to the plugin and its arguments, which viewers then see.")
+    } else {
+        tr("Defaults to its type and target.")
+    };
     let interval_hint = if is_push {
         tr("How often the job runs, unless it has a schedule.")
     } else {
@@ -299,7 +304,7 @@ async fn render(view: &View, mut form: FormState, outcome: Html) -> Result<Respo
                 div.cols.even {
                     (form.field("agent", tr("Agent")).hint(if is_push { tr("The machine that runs the job.") } else { tr("Defaults to the target's name.") }).picker(Picker::Agent))
                     (placement::field(&form, &groups))
-                    (form.field("name", tr("Name of the check")).hint(tr("Defaults to its type and target.")).text())
+                    (form.field("name", tr("Name of the check")).hint(name_hint).text())
                     (form.field("interval", tr("Interval")).hint(interval_hint).duration())
                 }
                 (preview_region("notified", &consequences))

@@ -13,6 +13,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_console_core::http::time_input::ParseDuration;
 use elpis_console_core::http::warnings;
 use elpis_monitor::check::definition;
+use elpis_monitor::check::plugin::name_shows_argument;
 use elpis_monitor::format::{ellipsize, group_name_for};
 use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
 use elpis_monitor::time::Unit;
@@ -143,8 +144,12 @@ pub(crate) async fn resolve_agent(
 /// Adds a check. If the agent already has a check of that name, it is left unchanged.
 pub(crate) async fn add_one(caller: &Caller, request: AddCheckRequest) -> Result<AddedCheck, ApiError> {
     let warning = elpis_monitor::setting::definition_warning(&request.check);
-    let mut added = add_parsed(caller, &parse_and_warn(caller, vec![request]).await?, "").await?;
-    if let Some(warning) = warning {
+    let parsed = parse_and_warn(caller, vec![request]).await?;
+    let is_exposed = parsed.0.iter().any(|new| name_shows_argument(&new.module));
+    let mut added = add_parsed(caller, &parsed, "").await?;
+    let exposure =
+        "Viewers see the plugin's arguments in the check's name. If they contain a secret, rename the check";
+    for warning in warning.into_iter().chain(is_exposed.then(|| exposure.to_owned())) {
         added.notice = if added.notice.is_empty() { warning } else { format!("{}. {warning}", added.notice) };
     }
     Ok(added)

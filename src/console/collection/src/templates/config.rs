@@ -28,6 +28,9 @@ async fn export(exporter: &mut Exporter) -> Result<Value, ApiError> {
     let mut items = Vec::new();
     for row in exporter.store.templates().await?.into_iter().filter(|row| !row.shipped) {
         match &row.template {
+            Ok(_) if row.source == elpis_store::HIDDEN_VALUE => {
+                exporter.omit(&["template", &row.name], "only editors may read the arguments of its plugins");
+            }
             Ok(_) => items.push(json!({ "name": row.name, "group": row.group, "source": row.source })),
             Err(why) => exporter.omit(&["template", &row.name], why),
         }

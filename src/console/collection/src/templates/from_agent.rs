@@ -116,10 +116,7 @@ fn check_item(module: &Module, own_hosts: &BTreeSet<&str>) -> Result<Item, Strin
         if field_type == FieldType::Secret && !value.is_empty() {
             item.entries.push((setting.name, format!("{{{{{}}}}}", setting.name)));
             item.variables.push(setting.name);
-        } else if field_type.hides(&value)
-            || field_type.mask(&value) != value
-            || value.contains("${credential:")
-        {
+        } else if field_type.hides(&value) || field_type.masks(&value) || value.contains("${credential:") {
             return Err(format!("its setting {} may contain a secret", setting.name));
         } else if value != (setting.get)(&base) {
             item.entries.push((current_name(setting.name), value));

@@ -29,7 +29,7 @@ pub(super) fn reference_for(field_type: FieldType, value: &str, path: &[&str]) -
         FieldType::Url(UrlSecrets::Path) => redact_stored_target(value),
         other => other.mask(value),
     };
-    (hint != value).then(|| reference(path, Some(hint)))
+    (hint != value || field_type.masks(value)).then(|| reference(path, Some(hint)))
 }
 
 /// Returns a reference to the variable for `path`, such as `ELPIS_CHANNEL_PAGER_SECRET`. Its name ends with a hash

@@ -214,7 +214,7 @@ async fn an_update_renames_checks_whose_names_show_a_secret() {
     }
     world.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
     // The task looks again after a change.
-    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Web"}]})).await;
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Later"}]})).await;
     let warning = "SELECT COUNT(*) FROM tevent WHERE event LIKE 'The update renamed%Windows%'";
     crate::report_schedules::wait_for_rows(&world, warning, "1").await;
 
@@ -285,7 +285,7 @@ async fn a_file_from_before_the_update_keeps_its_checks_and_selectors() {
     }
     world.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
     // The task looks again after a change.
-    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Web"}]})).await;
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Later"}]})).await;
     let warnings = "SELECT COUNT(*) FROM tevent WHERE event LIKE 'The update renamed%'";
     crate::report_schedules::wait_for_rows(&world, warnings, "30").await;
 
@@ -298,6 +298,130 @@ async fn a_file_from_before_the_update_keeps_its_checks_and_selectors() {
     let file = json!({"version": 1, "rules": [{"name": "Outdated", "modules": chosen}]});
     api(&world, "POST", "/api/v1/config", file).await;
     assert_eq!(world.db.rows(selectors).await.unwrap()[1], "Queue (…)");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_editors_see_the_arguments_of_an_unknown_plugin() {
+    let (world, mut admin, mut viewer) = start().await;
+    let id = crate::plugins::add_used_plugin(&world).await;
+    let (page, module) = (format!("/modules/{id}"), format!("/api/v1/modules/{id}"));
+    api(&world, "PATCH", &module, json!({"plugin_arguments": "-H _address_ --as=kim hush"})).await;
+    let source = "name: Queues\nvariables: [{name: pin, default: hush-1}]\n\
+        checks: [{name: Jobs, check: 'plugin queue hush-2 {{pin}} with timeout 5'}]\n";
+    let file = json!({
+        "version": 1,
+        "templates": [{"name": "Queues", "source": source}],
+        "policies": [{"name": "Mail", "templates": [{"name": "Queues", "variables": {"pin": "hush-3"}}], "agents": ["mx"]}],
+    });
+    api(&world, "POST", "/api/v1/config", file).await;
+    let policy = json!({"variables": {"pin": "hush-4"}});
+    api(&world, "PATCH", "/api/v1/policies/Mail", policy).await;
+
+    let entries = api(&world, "GET", "/api/v1/audit", Value::Null).await;
+    let entries = entries.as_array().unwrap().iter().map(|entry| format!("/api/v1/audit/{}", entry["id"]));
+    let entries: Vec<String> = entries.collect();
+    assert_absent(&mut viewer, "hush", &Vec::from_iter(entries.iter().map(String::as_str))).await;
+    let paths = [
+        &module,
+        "/api/v1/config",
+        "/api/v1/audit",
+        "/api/v1/templates/Queues",
+        "/templates/Queues",
+        "/api/v1/policies/Mail",
+        "/policies/Mail",
+    ];
+    assert_absent(&mut viewer, "hush", &[&paths[..], &[page.as_str(), "/api/v1/checks"]].concat()).await;
+    for path in paths {
+        assert!(admin.get(path).await.text.contains("hush"), "{path}");
+    }
+    assert!(viewer.get(&module).await.text.contains("-H _address_ --as=… …"));
+    assert!(viewer.get("/templates/Queues").await.text.contains("plugin queue … {{pin}} with timeout 5"));
+    for (web, is_found) in [(&mut admin, true), (&mut viewer, false)] {
+        assert_eq!(web.get("/settings/audit?q=kim+hush").await.text.contains("plugin_arguments"), is_found);
+    }
+
+    // A viewer's export keeps the arguments, and cannot overwrite a variable.
+    let mut export: Value = serde_json::from_str(&viewer.get("/api/v1/config").await.text).unwrap();
+    let agents = json!({"version": 1, "agents": export["agents"].take()});
+    assert!(agents.to_string().contains("plugin_arguments"), "{agents}");
+    assert_eq!(api(&world, "POST", "/api/v1/config", agents).await["objects"], json!([]));
+    let policies = json!({"version": 1, "policies": export["policies"].take()}).to_string();
+    let (status, text) = socket_request(&world.api_socket(), "POST", "/api/v1/config", &policies).await;
+    assert!(status == 400 && text.contains("stands for"), "{status} {text}");
+
+    for (line, is_warned) in [("plugin queue hush", true), ("plugin queue -H _address_", false)] {
+        let added = api(&world, "POST", "/api/v1/checks", json!({"check": line, "agent": "mx"})).await;
+        assert_eq!(added.to_string().contains("Viewers see"), is_warned, "{added}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_removes_secrets_from_stored_output_and_incidents() {
+    let world = World::start().await;
+    let checks = json!([
+        {"name": "plugin check_nt -s public", "check": "plugin check_nt -s public"},
+        {"name": "Queue", "check": r"plugin-text check_nt -s hush\Q1 --token hush-Q2"},
+    ]);
+    let file = json!({"version": 1, "agents": [{"name": "db", "address": "127.0.0.1", "checks": checks}]});
+    api(&world, "POST", "/api/v1/config", file).await;
+    let incident = json!({"title": "plugin check_nt -s public on db", "description": "bad hush-Q2"});
+    api(&world, "POST", "/api/v1/incidents", incident).await;
+    let (output, check) = (r"'bad hush\\Q1, hush-Q2'", "FROM tagent_module WHERE name='Queue'");
+    for sql in [
+        format!(
+            "INSERT INTO tagent_module (id_agent, position, id_type_module, id_module, name, description) \
+             SELECT id_agent, 9, 1, 1, 'Queue: hush-Q2', 'Performance data of a plugin' {check}"
+        ),
+        format!(
+            "REPLACE INTO tmodule_state (id_agent_module, id_agent, data, last_error) \
+             SELECT id_agent_module, id_agent, {output}, {output} {check}"
+        ),
+        format!(
+            "INSERT INTO tagent_data_string (id_agent_module, utimestamp, n, data) \
+             SELECT id_agent_module, UNIX_TIMESTAMP(), 0, {output} {check}"
+        ),
+        format!(
+            "INSERT INTO tevent (id_agent, id_agent_module, id_group, utimestamp, event_type, event, data) \
+             SELECT id_agent, id_agent_module, 0, UNIX_TIMESTAMP(), 'going_up_critical', {output}, {output} {check}"
+        ),
+        format!(
+            "INSERT INTO tproblem_record (id_agent, id_agent_module, began, opened_at, cause_at, status, data, error) \
+             SELECT id_agent, id_agent_module, 1, 1, 1, 1, {output}, {output} {check}"
+        ),
+        format!(
+            "INSERT INTO tmessage (id_agent_module, id_agent, id_alert_template, id_alert_action, kind, reference, state, \
+             queued_ms, due_ms, news) SELECT id_agent_module, id_agent, 1, 1, 'fired', 1, 'sent', UNIX_TIMESTAMP()*1000, 0, \
+             JSON_OBJECT('value', {output}) {check}"
+        ),
+        "INSERT INTO tincidence_link SELECT 0, 1, 0, id_agent, id_agent_module, 0, 1, 4, 'db', name FROM tagent_module".to_owned(),
+        format!("INSERT INTO tnote VALUES (0, 'key', 1, 1, 'kim', {output})"),
+        "INSERT INTO tincidence_log SELECT 0, 1, 1, 'kim', title FROM tincidence".to_owned(),
+    ] {
+        world.db.execute(&sql).await.unwrap();
+    }
+
+    for node in world.status.lock().unwrap()["nodes"].as_array_mut().unwrap() {
+        node["program"] = json!("0.5.0");
+    }
+    world.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
+    // The task looks again after a change.
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Later"}]})).await;
+    let warning = "SELECT COUNT(*) FROM tevent WHERE event LIKE 'The update renamed%'";
+    crate::report_schedules::wait_for_rows(&world, warning, "1").await;
+
+    for secret in ["hush", "-s public"] {
+        let mut columns = world.db.columns_containing(secret).await.unwrap();
+        columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
+        assert_eq!(columns, [""; 0], "{secret}");
+    }
+    for (sql, expected) in [
+        ("SELECT title FROM tincidence", "plugin check_nt -s … on db"),
+        ("SELECT data FROM tagent_data_string", "bad …, …"),
+        ("SELECT name FROM tagent_module WHERE position=9", "Queue: … (3)"),
+        ("SELECT LOCATE('hush', detail) FROM taudit WHERE operation='update secrets'", "0"),
+    ] {
+        assert_eq!(world.db.rows(sql).await.unwrap(), [expected]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

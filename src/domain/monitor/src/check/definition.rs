@@ -298,7 +298,7 @@ fn quoted_word(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Splits a check definition into words. Quoted text, including its spaces, is one word.
-fn split_words(text: &str) -> Result<Vec<String>, String> {
+pub(super) fn split_words(text: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;

@@ -2,7 +2,8 @@
 
 use super::common::{TARGET, TIMEOUT, parameter, parse_lines};
 use super::confirmation::CONFIRM;
-use super::definition::{Definition, apply_arguments, invalid};
+use super::definition::{Definition, OMITTED_TEXT, apply_arguments, invalid, split_words};
+use super::secret_names::split_default;
 use super::{CheckType, Variant};
 use crate::format::ellipsize;
 use crate::plugin::secrets::{self, Plugin};
@@ -106,17 +107,21 @@ pub(super) fn default_name(keyword: &str, plugin: &str, arguments: &str) -> Stri
     ellipsize(format!("{keyword} {plugin} {arguments}").trim(), MAX_NAME_CHARS)
 }
 
-fn parse(definition: &Definition<'_>) -> Result<Module, Invalid> {
-    let words = definition.arguments;
+/// Splits the words after a plugin's name into its arguments and the settings after `with`.
+fn split_settings<'a>(words: &'a [&'a str]) -> (&'a [&'a str], &'a [&'a str]) {
     let starts_settings = |pair: &[&str]| {
         let name = setting_name(pair[1]).to_lowercase().replace('-', "_");
         pair[0].eq_ignore_ascii_case("with")
             && (TYPE.has_setting(&name) || ["warning", "critical", "unit"].contains(&name.as_str()))
     };
-    let (words, settings) = match words.windows(2).position(starts_settings) {
+    match words.windows(2).position(starts_settings) {
         Some(at) => (&words[..at], &words[at + 1..]),
         None => (words, &[][..]),
-    };
+    }
+}
+
+fn parse(definition: &Definition<'_>) -> Result<Module, Invalid> {
+    let (words, settings) = split_settings(definition.arguments);
     if has_misplaced_password(words) {
         return invalid(
             "the password would become a visible argument; write `with password SECRET` right after the arguments",
@@ -172,10 +177,47 @@ pub(super) fn apply_settings(
 fn other_hosts(check: &Check) -> Vec<String> {
     match check.parameter("plugin_arguments") {
         "" => Vec::new(),
-        text => {
-            vec![format!("any host in the plugin's arguments ({})", secrets::mask(Plugin::of(check), text))]
-        }
+        _ => vec!["any host in the plugin's arguments".to_owned()],
     }
+}
+
+/// Replaces a check's arguments with what a reader sees who may not edit it.
+pub fn conceal_arguments(check: &mut Check) {
+    let plugin = Plugin::of(check);
+    if let Some(text) = check.parameters.get_mut("plugin_arguments") {
+        *text = secrets::conceal(plugin, text);
+    }
+}
+
+/// Returns a plugin check's definition for a reader who may not edit it. It may have placeholders, and so need not be valid.
+/// `plugin` is the one that a separate setting selects.
+pub fn conceal_definition(text: &str, plugin: Option<&str>) -> String {
+    let Ok(words) = split_words(text) else { return OMITTED_TEXT.to_owned() };
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let [keyword, name, rest @ ..] = &words[..] else { return text.to_owned() };
+    let (own, settings) = split_settings(rest);
+    // These settings would replace the plugin or its arguments.
+    let is_replaced = settings
+        .iter()
+        .step_by(2)
+        .any(|word| ["plugin", "plugin_arguments"].contains(&word.to_lowercase().replace('-', "_").as_str()));
+    let (own, plugin) =
+        if is_replaced { (rest, Plugin::Unnamed) } else { (own, Plugin::named(plugin.unwrap_or(name))) };
+    let joined = arguments::join(own);
+    let concealed = secrets::conceal(plugin, &joined);
+    if concealed == joined {
+        return text.to_owned();
+    }
+    format!("{keyword} {name} {concealed} {}", arguments::join(&rest[own.len()..])).trim_end().to_owned()
+}
+
+/// Returns whether a check's name has an argument that [`conceal_arguments`] hides.
+pub fn name_shows_argument(module: &Module) -> bool {
+    let arguments = split_default(&module.name).filter(|_| module.check.is_some());
+    arguments.is_some_and(|(_, plugin, text)| {
+        let plugin = Plugin::named(plugin);
+        !matches!(plugin, Plugin::Known(_)) && secrets::conceal(plugin, text) != text
+    })
 }
 
 /// Returns whether a changed check may send a secret in its arguments elsewhere than before. The input can contain options,
@@ -202,14 +244,14 @@ pub fn add_macros(check: &mut Check, agent: &Agent, module: &Module) {
     if check.parameters.is_empty() || module.check_type().is_none_or(|one| one.name != TYPE.name) {
         return;
     }
-    let macros = [
-        ("_agent_", agent.name.clone()),
-        ("_agentname_", agent.name.clone()),
-        ("_id_agent_", agent.id.to_string()),
-        ("_module_", module.name.clone()),
-        ("_interval_", effective_interval(agent, module).to_string()),
+    let values = [
+        agent.name.clone(),
+        agent.name.clone(),
+        agent.id.to_string(),
+        module.name.clone(),
+        effective_interval(agent, module).to_string(),
     ];
-    check.parameters.extend(macros.map(|(name, value)| (name.to_owned(), value)));
+    check.parameters.extend(arguments::MODULE_MACROS.map(str::to_owned).into_iter().zip(values));
 }
 
 /// Returns the macros of a check that runs against `target`.
@@ -217,7 +259,7 @@ pub fn macros(check: &Check, target: &str) -> BTreeMap<String, String> {
     let added = check.parameters.iter().filter(|(name, _)| name.starts_with('_'));
     let added = added.map(|(name, value)| (name.as_str(), value.as_str()));
     let own = arguments::ADDRESS_MACROS.map(|name| (name, target));
-    let all = added.chain(own).chain([("_plugin_user_", check.parameter("plugin_user"))]);
+    let all = added.chain(own).chain([(arguments::USER_MACRO, check.parameter("plugin_user"))]);
     all.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 

@@ -6,8 +6,18 @@ use std::collections::BTreeMap;
 
 /// The macros that stand for the check's target.
 pub const ADDRESS_MACROS: [&str; 2] = ["_address_", "_target_ip_"];
+/// The macros that describe the agent and the module.
+pub(crate) const MODULE_MACROS: [&str; 5] =
+    ["_agent_", "_agentname_", "_id_agent_", "_module_", "_interval_"];
+/// The macro that stands for the check's user.
+pub(crate) const USER_MACRO: &str = "_plugin_user_";
 /// The highest N in `_fieldN_`.
 const MAX_FIELD: usize = 99;
+
+/// Returns whether a word is one of a check's macros.
+pub(super) fn is_macro(word: &str) -> bool {
+    ADDRESS_MACROS.contains(&word) || MODULE_MACROS.contains(&word) || word == USER_MACRO
+}
 
 /// Splits a text at white space. Single and double quotes group words; there are no escapes, so a backslash is literal.
 ///

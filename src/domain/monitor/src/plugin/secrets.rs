@@ -1,12 +1,12 @@
 //! Recognizes passwords and communities in a plugin's arguments. They do not belong there, but users and earlier imports
 //! have put them there. The options of the Monitoring Plugins are [known](Plugin). Any other plugin's short option is judged
-//! by its value and the other options.
+//! by its value and the other options. That can miss a secret, so its values are [concealed](conceal) from all but editors.
 
 mod known;
 
 pub use known::{Options, Plugin};
 
-use super::arguments::{join, split};
+use super::arguments::{is_macro, join, split};
 use crate::check::definition::OMITTED_TEXT;
 use known::Content;
 use std::net::IpAddr;
@@ -385,6 +385,31 @@ pub fn mask(plugin: Plugin, text: &str) -> String {
     join(&Vec::from_iter(words.iter().map(String::as_str)))
 }
 
+/// Returns the arguments for a reader who may not edit the check. Any value may be a secret of a plugin whose options are not
+/// known, so only the names of options, macros and a template's placeholders remain.
+pub fn conceal(plugin: Plugin, text: &str) -> String {
+    let masked = mask(plugin, text);
+    if matches!(plugin, Plugin::Known(_)) {
+        return masked;
+    }
+    let Ok(words) = split(&masked) else { return OMITTED_TEXT.to_owned() };
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let is_shown = |value: &str| {
+        let placeholder = value.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}"));
+        value.is_empty() || is_macro(value) || placeholder.is_some_and(is_name)
+    };
+    let concealed = |word: &String| {
+        let name = word.split_inclusive('=').next().unwrap_or_default();
+        let is_long = name.starts_with("--") && is_name(name.trim_end_matches('='));
+        // What follows a short option's letter may be its value.
+        let short = word.get(..2).filter(|start| *start != "--" && is_option(start));
+        let (option, value) = word.split_at(if is_long { name.len() } else { short.map_or(0, str::len) });
+        format!("{option}{}", if is_shown(value) { value } else { OMITTED_TEXT })
+    };
+    let words: Vec<String> = words.iter().map(concealed).collect();
+    join(&Vec::from_iter(words.iter().map(String::as_str)))
+}
+
 /// Returns whether the arguments have `…` or `...` in place of a secret. An edit can change which options are recognized,
 /// so any argument or value that is only `…` counts.
 pub(crate) fn is_masked(plugin: Plugin, text: &str) -> bool {
@@ -514,6 +539,27 @@ mod tests {
     }
 
     #[test]
+    fn conceals_every_value_of_an_unknown_plugin() {
+        for (name, text, concealed) in [
+            ("my_check", "db1 kim hush", "… … …"),
+            ("my_check", "-H _address_ -zhush -k 'a b' -5 -ñ ''", "-H _address_ -z… -k … … … \"\""),
+            ("my_check", "--login=hush --to=_agent_ --ssl --a:hush", "--login=… --to=_agent_ --ssl …"),
+            ("my_check", "_hush_ _agent_:hush {{site}} PIN=1", "… … {{site}} …"),
+            ("my_check", "--verbose --token -x", "--verbose --token -x"),
+            ("my_snmp", "'hush", "…"),
+            ("check_nt", "-H a -s hush", "-H a -s …"),
+        ] {
+            let plugin = Plugin::named(name);
+            assert_eq!(conceal(plugin, text), concealed);
+            assert_eq!(conceal(plugin, concealed), concealed);
+            assert_eq!(is_masked(concealed), text != concealed, "{text}");
+        }
+        for plugin in crate::plugin::builtin_plugins() {
+            assert!(matches!(Plugin::named(&plugin.name), Plugin::Known(_)), "{}", plugin.name);
+        }
+    }
+
+    #[test]
     fn a_text_to_send_is_a_password_only_with_a_login() {
         let tcp = Plugin::named("check_tcp");
         assert!(super::contains_secret(tcp, "-s hello") && !contains_password(tcp, "-s hello"));
@@ -561,10 +607,7 @@ mod tests {
         assert!(set("-h other --password …").unwrap_err().contains("not kept"));
         assert!(set("-h db --login=…").unwrap_err().contains("not kept"));
         assert_eq!(set("-h other --password new").unwrap()[0].values.1, "-h other --password …");
-        assert_eq!(
-            module.check.unwrap().other_hosts(),
-            ["any host in the plugin's arguments (-h other --password …)"]
-        );
+        assert_eq!(module.check.unwrap().other_hosts(), ["any host in the plugin's arguments"]);
         assert!(parse("plugin a --password …", None, 0).unwrap_err().to_string().contains("not kept"));
     }
 }

@@ -93,7 +93,7 @@ async fn mask_secrets(c: &mut MySqlConnection, links: &mut [ExportedLink]) -> Re
     let objects: Vec<&AuditChange> = details.iter().flatten().collect();
     let plugins = Plugins::read(c, &objects).await?;
     for (link, stored) in links.iter_mut().zip(&details) {
-        if let Some(masked) = arguments::masked(stored, &plugins) {
+        if let Some(masked) = arguments::masked(stored, &plugins, &crate::Scope::All) {
             link.json["record"]["summary"] = summary(&masked).into();
             link.json["record"]["detail"] = json!(masked);
             link.json["masked"] = true.into();

@@ -19,6 +19,8 @@ use crate::{
     Applied, AuditAction, AuditChange, Command, ScopedStore, SettingsUpdate, Store, StoreError, boxed,
 };
 use async_trait::async_trait;
+use elpis_monitor::check::secret_names;
+use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::setting::compat::current_name;
 use elpis_monitor::setting::{module_settings, parse_line};
 use elpis_monitor::tags::Tags;
@@ -79,6 +81,7 @@ fn has_url_secret(module: Option<&Module>, name: &str, value: &str) -> bool {
 async fn read_overrides(
     c: &mut MySqlConnection,
     scope: &crate::Scope,
+    editable: &crate::Scope,
 ) -> Result<Vec<ExportedOverride>, StoreError> {
     let rows: Vec<(u32, String)> = sqlx::query_as(CHANGED_ITEMS).fetch_all(&mut *c).await?;
     let (catalog, agents) = (Catalog::load(c).await?, read_agents(c).await?);
@@ -105,11 +108,16 @@ async fn read_overrides(
         let module = item.module.and_then(|id| modules.get(&id));
         let mut values = module.map_or(item.imported, |module| setting_values(module_settings(), module));
         values.retain(|name, _| item.overridden.contains(name));
-        let (withheld, settings): (Values, Values) = values
-            .into_iter()
-            .partition(|(name, value)| is_confidential(name, value) || has_url_secret(module, name, value));
+        let is_editable = editable.contains(agent.group.0);
+        let plugin = module.and_then(|module| module.check.as_ref()).map_or(Plugin::Unnamed, Plugin::of);
+        let (withheld, settings): (Values, Values) = values.into_iter().partition(|(name, value)| {
+            is_confidential(name, value)
+                || has_url_secret(module, name, value)
+                || (!is_editable && name == "plugin_arguments" && secrets::conceal(plugin, value) != *value)
+        });
+        let check = if is_editable { item.name } else { secret_names::mask(&item.name) };
         let is_deleted = item.state == ItemState::Deleted;
-        let changes = CheckOverride { agent: agent.name.clone(), check: item.name, settings, is_deleted };
+        let changes = CheckOverride { agent: agent.name.clone(), check, settings, is_deleted };
         exported.push(ExportedOverride {
             policy: item.policy,
             changes,
@@ -123,7 +131,9 @@ impl Store {
     /// Returns the local changes to the checks of all policies, sorted by agent and check.
     #[boxed]
     pub async fn policy_overrides(&self) -> Result<Vec<ExportedOverride>, StoreError> {
-        read!(self, "reading the overrides of policies", |c| Box::pin(read_overrides(c, self.scope())).await)
+        read!(self, "reading the overrides of policies", |c| {
+            Box::pin(read_overrides(c, self.scope(), self.editable())).await
+        })
     }
 }
 

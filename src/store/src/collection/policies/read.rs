@@ -8,11 +8,14 @@ use crate::db::audit::values::displayed;
 use crate::db::pool::{read, run};
 use crate::db::scoped::{BindScope, agent_in_scope, in_scope, scoped_reads};
 use crate::db::statements::statements;
-use crate::{AgentSummary, ScopedStore, Store, StoreError, boxed, displayed_value};
+use crate::{AgentSummary, ScopedStore, Store, StoreError, boxed};
+use elpis_monitor::check::secret_names;
 use elpis_monitor::format::natural_cmp;
-use elpis_monitor::setting::module_settings;
+use elpis_monitor::plugin::secrets;
+use elpis_monitor::secret_url::UrlSecrets;
+use elpis_monitor::setting::{FieldType, module_settings};
 use elpis_monitor::{AgentId, Module, ModuleId, RollupStatus};
-use elpis_templates::{Item, ItemKind, ItemState};
+use elpis_templates::{Item, ItemKind, ItemState, conceal_variables};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 statements! {
@@ -161,7 +164,19 @@ pub struct PolicyManaged {
     pub rules: HashSet<u32>,
 }
 
-fn setting_origins(module: &Module, item: &Item) -> Vec<SettingOrigin> {
+/// Replaces the values of a policy's variables that may become a plugin's arguments.
+fn conceal_spec(catalog: &Catalog, spec: &mut PolicySpec) {
+    let stored = spec.templates.iter().filter_map(|one| catalog.template(&one.template));
+    // Shipped templates run no plugins.
+    let templates = stored.filter(|one| one.id != 0).filter_map(|one| one.parse().ok());
+    let names: Vec<String> = templates.flat_map(|template| template.argument_variables()).collect();
+    let of_members = spec.members.iter_mut().map(|member| &mut member.variables);
+    for values in spec.templates.iter_mut().map(|one| &mut one.variables).chain(of_members) {
+        conceal_variables(values, &names);
+    }
+}
+
+fn setting_origins(module: &Module, item: &Item, is_editable: bool) -> Vec<SettingOrigin> {
     let (managed, mut origins) = (item.policy_values(module), Vec::new());
     let plugin = module.check.as_ref().map(|check| check.parameter("plugin"));
     let has_other_plugin = managed.get("plugin").map(String::as_str) != plugin;
@@ -170,8 +185,13 @@ fn setting_origins(module: &Module, item: &Item) -> Vec<SettingOrigin> {
         let overridden = (setting.get)(module) != *policy_value;
         if overridden || item.applied.contains_key(setting.name) {
             let field_type = if has_other_plugin { setting.field_type } else { setting.type_for(module) };
-            let policy_value = displayed(field_type, policy_value);
-            let (name, value) = (setting.name.to_owned(), displayed_value(setting, module));
+            let show = |field_type, value: &str| match field_type {
+                FieldType::Url(UrlSecrets::Arguments(of)) if !is_editable => secrets::conceal(of, value),
+                _ => displayed(field_type, value),
+            };
+            let policy_value = show(field_type, policy_value);
+            let (name, value) =
+                (setting.name.to_owned(), show(setting.type_for(module), &(setting.get)(module)));
             origins.push(SettingOrigin { name, policy_value, value, overridden });
         }
     }
@@ -229,6 +249,9 @@ impl Store {
                 applied_at: policy.applied_at,
                 ..PolicyRow::default()
             };
+            if !self.editable().contains(policy.group) {
+                conceal_spec(catalog, &mut row.spec);
+            }
             for summary in agents.get(&policy.id).into_iter().flatten() {
                 row.agents += 1;
                 if !summary.agent.disabled {
@@ -286,7 +309,9 @@ impl Store {
         exceptions_only: bool,
         limit: u32,
     ) -> Result<Vec<PolicyItem>, StoreError> {
-        let id = self.policy_catalog().await?.visible_policy(name, self.scope())?.id;
+        let catalog = self.policy_catalog().await?;
+        let policy = catalog.visible_policy(name, self.scope())?;
+        let (id, is_editable) = (policy.id, self.editable().contains(policy.group));
         let rows: Vec<(u32, String, String)> = read!(self, "reading the modules of a policy", |c| {
             let query = sqlx::query_as(ITEMS).bind(id).bind(exceptions_only).bind_scope(self.scope());
             Ok(query.bind(limit).fetch_all(&mut *c).await?)
@@ -298,7 +323,7 @@ impl Store {
                 agent_id: AgentId(agent_id),
                 agent,
                 template,
-                name,
+                name: if is_editable { name } else { secret_names::mask(&name) },
                 module,
                 state,
                 overridden,
@@ -312,9 +337,13 @@ impl Store {
     #[boxed]
     pub async fn module_origin(&self, module: ModuleId) -> Result<Option<ModuleOrigin>, StoreError> {
         let mut conn = self.acquire().await?;
-        let found =
-            run!(conn, "reading the policy of a module", |c| read_managed_module(c, module, self.scope())
-                .await)?;
+        let (found, is_editable) = run!(conn, "reading the policy of a module", |c| {
+            let found = read_managed_module(c, module, self.scope()).await?;
+            let is_editable = found.is_none()
+                || self.editable().covers(self.scope())
+                || read_managed_module(c, module, self.editable()).await?.is_some();
+            Ok((found, is_editable))
+        })?;
         drop(conn);
         let Some((module, item)) = found else { return Ok(None) };
         let catalog = self.policy_catalog().await?;
@@ -327,7 +356,7 @@ impl Store {
             policy: policy.name.clone(),
             is_policy_visible: self.scope().contains(policy.group),
             reason: template.map(|template| template.reason_for(&item).to_owned()).unwrap_or_default(),
-            settings: setting_origins(&module, &item),
+            settings: setting_origins(&module, &item, is_editable),
             template: item.template,
             state: item.state,
             detail: item.detail,

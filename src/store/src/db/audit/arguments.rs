@@ -1,10 +1,14 @@
 //! Masks the secrets in plugins' arguments, in URLs and in the default names of checks, which earlier releases recorded. They
-//! are masked when an entry is read, because rewriting it would break the hash chain.
+//! are masked when an entry is read, because rewriting it would break the hash chain. A reader who may not edit all checks
+//! sees no values of an unknown plugin's arguments either.
 
+use super::values::HIDDEN_VALUE;
 use super::{AuditRow, summary};
+use crate::Scope;
 use crate::db::command::{AuditChange, json_ids};
 use crate::db::json::parse_or_log;
 use crate::db::statements::statements;
+use elpis_monitor::check::definition::OMITTED_TEXT;
 use elpis_monitor::check::secret_names;
 use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::secret_url::UrlSecrets;
@@ -26,14 +30,16 @@ statements! {
 /// Expands to the condition of [`may_quote_secret`].
 macro_rules! quoting {
     () => {
-        "objects=1 AND (summary LIKE '%plugin%' OR summary LIKE '%=%' OR summary LIKE '%://%')"
+        "objects=1 AND (summary LIKE '%plugin%' OR summary LIKE '%=%' OR summary LIKE '%://%' OR summary LIKE '% send %' \
+         OR summary LIKE '%template %' OR summary LIKE '%policy %')"
     };
 }
 pub(super) use quoting;
 
 /// Only the summary of a single object has its name and values.
 fn may_quote_secret(row: &AuditRow) -> bool {
-    row.objects == 1 && ["plugin", "=", "://"].iter().any(|part| row.summary.contains(part))
+    let parts = ["plugin", "=", "://", " send ", "template ", "policy "];
+    row.objects == 1 && parts.iter().any(|part| row.summary.contains(part))
 }
 
 /// The plugins that checks run now, by module ID. The record of a change has the plugin only if that changed too.
@@ -83,13 +89,30 @@ fn values_of(object: &mut AuditChange) -> Vec<(&str, &mut String, bool)> {
     found
 }
 
-/// Masks the settings in an entry's detail.
-pub(super) fn mask_settings(affected: &mut [AuditChange], plugins: &Plugins) {
+/// Returns whether a recorded setting of a template or a policy may have a plugin's arguments. It is cut at a maximum length,
+/// so it cannot be parsed.
+fn may_have_arguments(kind: &str, setting: &str, text: &str) -> bool {
+    match (kind, setting) {
+        ("template", "source") => {
+            text.to_ascii_lowercase().contains("plugin") || text.ends_with(OMITTED_TEXT)
+        }
+        // These start the values of variables.
+        ("policy", "templates") => text.contains(r#":{""#),
+        ("policy", "members") => text.contains(r#",{""#),
+        _ => false,
+    }
+}
+
+/// Masks the settings in an entry's detail, for a reader who may edit the checks in `editable`.
+pub(super) fn mask_settings(affected: &mut [AuditChange], plugins: &Plugins, editable: &Scope) {
+    let mask = if editable.is_all() { secrets::mask } else { secrets::conceal };
     for object in affected {
-        let [before, after] = plugins.of(object);
+        let ([before, after], kind) = (plugins.of(object), object.kind.clone());
         for (setting, text, is_new) in values_of(object) {
             if setting == SETTING {
-                *text = secrets::mask(if is_new { after } else { before }, text);
+                *text = mask(if is_new { after } else { before }, text);
+            } else if !editable.is_all() && may_have_arguments(&kind, setting, text) {
+                HIDDEN_VALUE.clone_into(text);
             } else if URL_SETTINGS.contains(&setting) {
                 *text = UrlSecrets::Parameters.mask(text);
             }
@@ -99,18 +122,26 @@ pub(super) fn mask_settings(affected: &mut [AuditChange], plugins: &Plugins) {
 
 /// Masks the names in an entry's detail. This is only for display, because undoing a rename needs the whole name.
 pub(super) fn mask_names(affected: &mut [AuditChange]) {
+    // An incident's title is the name of a check or the text of an event.
+    let mask = |name: &str| secret_names::mask_quoted(&secret_names::mask(name));
     for object in affected {
-        object.name = secret_names::mask(&object.name);
-        for (_, name, _) in values_of(object).into_iter().filter(|(setting, ..)| *setting == "name") {
-            *name = secret_names::mask(name);
+        object.name = mask(&object.name);
+        for (setting, name, _) in values_of(object) {
+            if ["name", "title"].contains(&setting) {
+                *name = mask(name);
+            }
         }
     }
 }
 
 /// Returns an entry's detail without secrets, or `None` if it has none.
-pub(crate) fn masked(stored: &[AuditChange], plugins: &Plugins) -> Option<Vec<AuditChange>> {
+pub(crate) fn masked(
+    stored: &[AuditChange],
+    plugins: &Plugins,
+    editable: &Scope,
+) -> Option<Vec<AuditChange>> {
     let mut masked = stored.to_vec();
-    mask_settings(&mut masked, plugins);
+    mask_settings(&mut masked, plugins, editable);
     mask_names(&mut masked);
     (masked != stored).then_some(masked)
 }
@@ -119,6 +150,7 @@ pub(crate) fn masked(stored: &[AuditChange], plugins: &Plugins) -> Option<Vec<Au
 pub(super) async fn masked_summaries(
     c: &mut MySqlConnection,
     rows: &[AuditRow],
+    editable: &Scope,
 ) -> Result<HashMap<u64, String>, sqlx::Error> {
     let ids: Vec<u64> = rows.iter().filter(|row| may_quote_secret(row)).map(|row| row.id).collect();
     if ids.is_empty() {
@@ -131,7 +163,10 @@ pub(super) async fn masked_summaries(
         details.map(|(id, detail)| (id, parse_or_log(&detail, "taudit.detail", id))).collect();
     let objects: Vec<&AuditChange> = details.iter().flat_map(|(_, stored)| stored).collect();
     let plugins = Plugins::read(c, &objects).await?;
-    Ok(details.iter().filter_map(|(id, stored)| Some((*id, summary(&masked(stored, &plugins)?)))).collect())
+    Ok(details
+        .iter()
+        .filter_map(|(id, stored)| Some((*id, summary(&masked(stored, &plugins, editable)?))))
+        .collect())
 }
 
 #[cfg(test)]
@@ -145,6 +180,7 @@ mod tests {
             ("http https://db/query?u=kim&p=hush", "url", "https://db/query?u=kim&p=hush"),
             ("plugin a --token=hush", SETTING, "--token=hush"),
             ("Deleted since", SETTING, "-s hush"),
+            ("db: Module 'plugin a --token hush' is critical", "title", "plugin a --token hush on db"),
             ("Renamed", "name", "plugin a -u kim -p hush"),
         ] {
             let mut affected = [AuditChange {
@@ -152,7 +188,7 @@ mod tests {
                 values: vec![(setting.to_owned(), value.to_owned())],
                 ..AuditChange::new(AuditAction::Changed, "module", 1, name)
             }];
-            mask_settings(&mut affected, &Plugins::default());
+            mask_settings(&mut affected, &Plugins::default(), &Scope::All);
             mask_names(&mut affected);
             assert!(!format!("{affected:?}").contains("hush"), "{affected:?}");
         }

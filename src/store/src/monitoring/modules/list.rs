@@ -384,7 +384,7 @@ impl Store {
         let list = serde_json::Value::from_iter(ids.iter().map(|id| id.0)).to_string();
         let mut modules: Vec<ModuleRow> = read!(self, "reading modules", |c| {
             let rows = sqlx::query(BY_IDS).bind(list).bind_scope(self.scope()).fetch_all(&mut *c).await?;
-            rows::modules(c, &rows).await
+            rows::modules(c, &rows, self.editable()).await
         })?;
         let positions: HashMap<ModuleId, usize> = ids.iter().copied().zip(0..).collect();
         modules.sort_by_cached_key(|row| positions.get(&row.module.id).copied());

@@ -3,6 +3,7 @@
 use super::*;
 use crate::ServerKind;
 use crate::monitoring::availability::hosts;
+use elpis_monitor::check::plugin::conceal_arguments;
 use elpis_monitor::host::HostState;
 use sqlx::mysql::{MySqlConnection, MySqlRow};
 
@@ -214,12 +215,15 @@ pub(crate) fn module(row: &MySqlRow) -> Result<ModuleRow, StoreError> {
     })
 }
 
-/// Converts query rows to modules and marks those with fired alerts.
+/// Converts query rows to modules and marks those with fired alerts. Plugins' arguments are concealed outside `editable`.
 pub(crate) async fn modules(
     c: &mut MySqlConnection,
     rows: &[MySqlRow],
+    editable: &Scope,
 ) -> Result<Vec<ModuleRow>, StoreError> {
     let mut rows = parse_modules(c, rows).await?;
+    let read_only = rows.iter_mut().filter(|row| !editable.contains(row.group.0));
+    read_only.filter_map(|row| row.module.check.as_mut()).for_each(conceal_arguments);
     let ids: Vec<u32> = rows.iter().map(|row| row.module.id.0).collect();
     let ids = serde_json::Value::from(ids).to_string();
     let fired: Vec<u32> = sqlx::query_scalar(FIRED_MODULES).bind(ids).fetch_all(&mut *c).await?;

@@ -116,7 +116,12 @@ static KNOWN: &[Options] = &[
         &[('p', "password", Content::Password)],
     ),
     Options { logins: &["--cache", "--tablespace"], ..options(&["check_oracle"], "", &[]) },
-    options(&["check_ntp_peer", "check_procs", "check_time"], "", &[]),
+    options(&["check_ntp_peer", "check_ntp_time", "check_procs", "check_time"], "", &[]),
+    options(
+        &["check_cluster", "check_dummy", "check_nwstat", "check_real", "check_ssh", "check_ups"],
+        "",
+        &[],
+    ),
 ];
 
 impl Options {
