@@ -66,6 +66,8 @@ pub(crate) fn fits(scope: &Scope, max_modules: usize, max_agents: usize) -> bool
 struct Outcome {
     followed: BTreeSet<String>,
     lost: BTreeSet<String>,
+    /// Those that match a name only without its secret. A user chose any other name.
+    gained: BTreeSet<String>,
     /// For the audit log, including the selectors that the caller cannot see.
     details: BTreeSet<(String, String)>,
 }
@@ -78,6 +80,12 @@ impl Outcome {
             sentences.push(format!(
                 "Warning: no longer selected by {}. Add the new name there, or change the name back.",
                 list(&self.lost)
+            ));
+        }
+        if !self.gained.is_empty() {
+            sentences.push(format!(
+                "Warning: now also selected by {}. Change the pattern there, or choose another name.",
+                list(&self.gained)
             ));
         }
         if !self.followed.is_empty() {
@@ -123,7 +131,8 @@ impl Renames {
         Cascade::Renamed(&renames).run(c).await?;
         let mut outcomes = renames.outcomes.into_inner();
         // A response shows only the first objects.
-        affected.sort_by_key(|change| outcomes.get(&change.id).is_none_or(|outcome| outcome.lost.is_empty()));
+        let is_harmless = |outcome: &Outcome| outcome.lost.is_empty() && outcome.gained.is_empty();
+        affected.sort_by_key(|change| outcomes.get(&change.id).is_none_or(is_harmless));
         for change in affected {
             if let Some(outcome) = outcomes.remove(&change.id) {
                 change.summary = outcome.summary();
@@ -167,6 +176,16 @@ impl Renames {
 
     fn rewrite(&self, selector: &Selector, limits: RewriteLimits) -> Option<Scope> {
         let before = &selector.scope;
+        for (one, subject) in self.all.iter().zip(&self.subjects) {
+            if one.hides_secret && one.is_in(before) && !one.was_in(before) {
+                self.outcomes
+                    .lock()
+                    .entry(*subject)
+                    .or_default()
+                    .gained
+                    .extend(selector.visible_label.clone());
+            }
+        }
         let selected: Vec<_> =
             self.all.iter().zip(&self.subjects).filter(|(one, _)| one.was_in(before)).collect();
         let is_module = selected.first()?.0.is_module;

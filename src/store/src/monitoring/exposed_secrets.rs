@@ -14,13 +14,14 @@ use crate::monitoring::modules::commands::update_retiring_names;
 use crate::{Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::check::definition::{OMITTED_TEXT, formerly_displayed};
+use elpis_monitor::check::http::RESPONSE_TIME_SUFFIX;
 use elpis_monitor::check::secret_names;
 use elpis_monitor::plugin::METRIC_DESCRIPTION;
 use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::{AgentId, Check, GroupId, Module, ModuleId, SettingValues, normalize_name};
 use serde_json::{Value, json};
 use sqlx::mysql::MySqlConnection;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// Maximum number of checks that an event names.
 const MAX_NAMES: usize = 10;
@@ -50,6 +51,8 @@ statements! {
         ORDER BY m.id_agent_module LIMIT 1000");
     RENAME_IN_EVENTS = rename_in!("tevent", "event");
     RENAME_IN_NOTIFICATIONS = rename_in!("tmessage", "news");
+    MANAGED = "SELECT i.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (agent INT UNSIGNED PATH '$[0]', \
+        id INT UNSIGNED PATH '$[1]')) v STRAIGHT_JOIN tpolicy_item i ON i.id_agent=v.agent AND i.id_agent_module=v.id";
     AGENT_NAMES = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
 }
@@ -84,7 +87,9 @@ impl Store {
 pub struct ReportExposedSecrets {
     exposed: Vec<Exposed>,
     /// The normalized names that a renamed check or its performance data must not get.
-    taken: HashSet<(AgentId, String)>,
+    taken: HashSet<String>,
+    /// The normalized names that seem to show a secret, and that a module keeps.
+    kept: HashSet<String>,
 }
 
 /// A module whose secret was displayed.
@@ -113,32 +118,64 @@ impl ReportExposedSecrets {
     pub fn add(&mut self, module: &Module) {
         let name = &module.name;
         if name.contains(OMITTED_TEXT) {
-            let ends = name.match_indices(": ").map(|(end, _)| end).chain([name.len()]);
-            self.taken.extend(ends.map(|end| (module.agent, normalize_name(&name[..end]))));
+            self.taken.extend(check_names(name));
         }
         let remedy = match &module.check {
             Some(check) => match secret_names::replacement(name, check) {
                 Some(new) => Remedy::Rename(new),
                 None if may_show_secret(name, check) => Remedy::Review,
                 None if formerly_displayed(check).is_some() => Remedy::None,
-                None => return,
+                None => return self.keep(name),
             },
             None if module.description == METRIC_DESCRIPTION && secret_names::mask(name) != *name => {
                 Remedy::Follow
             }
-            None => return,
+            None => return self.keep(name),
         };
         self.exposed.push(Exposed { id: module.id, agent: module.agent, name: name.clone(), remedy });
     }
 
-    /// Returns the checks to rename, each with a name that is unique within its agent.
+    fn keep(&mut self, name: &str) {
+        if secret_names::mask(name) != name {
+            self.kept.insert(normalize_name(name));
+        }
+    }
+
+    /// Returns the checks to rename. Checks share a new name only if they shared their former one, whatever their agents, so a
+    /// selector can keep them apart. The numbers follow the IDs, and so reveal nothing about the text of a secret.
     fn renames(&self) -> BTreeMap<ModuleId, (&Exposed, String)> {
-        let (mut taken, mut renames) = (self.taken.clone(), BTreeMap::new());
+        let mut checks = Vec::new();
         for check in &self.exposed {
-            let Remedy::Rename(name) = &check.remedy else { continue };
-            let mut names = (1..=u32::MAX).map(|number| secret_names::numbered(name, number));
-            let name = names.find(|name| taken.insert((check.agent, normalize_name(name))));
-            renames.extend(name.map(|name| (check.id, (check, name))));
+            if let Remedy::Rename(masked) = &check.remedy {
+                checks.push((check, masked.as_str()));
+            }
+        }
+        // A web check and its response time share a number, because a file or a command derives one name from the other.
+        let former: HashSet<&str> = checks.iter().map(|(check, _)| check.name.as_str()).collect();
+        checks.sort_by_key(|(check, _)| {
+            check.name.strip_suffix(RESPONSE_TIME_SUFFIX).map(|web_check| !former.contains(web_check))
+        });
+        let (mut taken, mut renames) = (self.taken.clone(), BTreeMap::new());
+        let (mut names, mut highest) = (HashMap::<(&str, &str), String>::new(), HashMap::<&str, u32>::new());
+        for (check, masked) in checks {
+            let key = (check.name.as_str(), masked);
+            let web_check =
+                key.0.strip_suffix(RESPONSE_TIME_SUFFIX).zip(masked.strip_suffix(RESPONSE_TIME_SUFFIX));
+            let mut derived =
+                web_check.and_then(|key| names.get(&key)).map(|name| format!("{name}{RESPONSE_TIME_SUFFIX}"));
+            let name = names.entry(key).or_insert_with(|| {
+                let number = highest.entry(masked).or_default();
+                loop {
+                    let name = derived.take().unwrap_or_else(|| {
+                        *number += 1;
+                        secret_names::numbered(masked, *number)
+                    });
+                    if taken.insert(normalize_name(&name)) {
+                        break name;
+                    }
+                }
+            });
+            renames.insert(check.id, (check, name.clone()));
         }
         renames
     }
@@ -164,6 +201,12 @@ impl ReportExposedSecrets {
         }
         labels
     }
+}
+
+/// Returns a module's name and those of the checks whose performance data it may have, normalized.
+fn check_names(name: &str) -> impl Iterator<Item = String> {
+    let ends = name.match_indices(": ").map(|(end, _)| end).chain([name.len()]);
+    ends.map(|end| normalize_name(&name[..end]))
 }
 
 /// Returns whether a name that is not replaced may show a secret: one that is a common word, or the start of one.
@@ -199,6 +242,7 @@ fn rename_text(agent: &str, checks: &[String]) -> String {
 async fn rename(
     c: &mut MySqlConnection,
     renames: &BTreeMap<ModuleId, (&Exposed, String)>,
+    mut kept: HashSet<String>,
     now: i64,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     if renames.is_empty() {
@@ -210,9 +254,17 @@ async fn rename(
         ..SettingsUpdate::new(check.id, named(new))
     };
     let updates: Vec<_> = renames.values().map(update).collect();
-    // A name whose secret is recognized without the check is replaced on every agent.
-    let is_retired = |name: &str| secret_names::mask(name) != name;
-    let mut affected = Box::pin(update_retiring_names(c, &updates, now, is_retired)).await?;
+    // A policy still gives the former name to the checks that it adds.
+    let ids =
+        Value::from_iter(renames.values().map(|(check, _)| json!([check.agent.0, check.id.0]))).to_string();
+    let managed: Vec<u32> = sqlx::query_scalar(MANAGED).bind(ids).fetch_all(&mut *c).await?;
+    kept.extend(
+        managed.into_iter().filter_map(|id| Some(normalize_name(&renames.get(&ModuleId(id))?.0.name))),
+    );
+    // Any other name whose secret is recognized without the check is replaced on every agent.
+    let is_retired =
+        |name: &str| secret_names::mask(name) != name && !check_names(name).any(|one| kept.contains(&one));
+    let mut affected = Box::pin(update_retiring_names(c, &updates, now, &is_retired)).await?;
     let rows = |encode: fn(&str) -> String| {
         let row = |(check, new): &(&Exposed, String)| {
             json!([check.agent.0, check.id.0, new, encode(&check.name), encode(new)])
@@ -246,7 +298,7 @@ impl Command for ReportExposedSecrets {
             return Ok(Applied { output: (), affected: Vec::new() });
         }
         let renames = self.renames();
-        let mut affected = rename(c, &renames, now).await?;
+        let mut affected = rename(c, &renames, self.kept.clone(), now).await?;
         let (labels, mut renamed) = (self.labels(&renames), BTreeMap::<AgentId, Vec<String>>::new());
         for change in &affected {
             let Some((check, new)) = renames.get(&ModuleId(change.id)) else { continue };
@@ -308,6 +360,25 @@ mod tests {
             assert!(label.starts_with(expected) && !label.contains("hu"), "{name}: {label}");
             assert_eq!(label.is_empty(), expected.is_empty(), "{name}");
         }
+    }
+
+    #[test]
+    fn checks_share_a_new_name_only_if_they_shared_their_former_one() {
+        let cases = [
+            ("plugin check_nt -s two", "plugin check_nt -s … (2)"),
+            ("plugin check_nt -s one", "plugin check_nt -s … (3)"),
+            ("plugin check_nt -s two", "plugin check_nt -s … (2)"),
+            ("https://a/?u=k&p=gone response time", "https://a/?u=k&p=… response time"),
+            ("https://a/?u=k&p=one", "https://a/?u=k&p=…"),
+            ("https://a/?u=k&p=two response time", "https://a/?u=k&p=… (2) response time"),
+            ("https://a/?u=k&p=two", "https://a/?u=k&p=… (2)"),
+            ("plugin check_nt -s …", "plugin check_nt -s …"),
+        ];
+        let module = |(agent, (name, _)): (u32, (&str, &str))| {
+            let line = name.trim_end_matches(RESPONSE_TIME_SUFFIX).replace('…', "three");
+            Module { agent: AgentId(agent), ..parse(&line, Some(name), 0).unwrap() }
+        };
+        assert_eq!(labels((1..).zip(cases).map(module).collect()), cases.map(|(_, new)| new));
     }
 
     #[test]

@@ -114,6 +114,10 @@ statements! {
         in_scope!("a.id_group"), " ORDER BY a.alias, a.id_agent, m.name LIMIT 10001");
     MASKED_MODULE_NAMES = concat!("SELECT a.name, m.name FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
         WHERE m.delete_pending=0 AND m.name LIKE '%…%' AND ", in_scope!("a.id_group"));
+    /// It compares checksums, because the server does not index such long names, and would compare each with every module.
+    MODULE_NAMES_AMONG = concat!("SELECT DISTINCT m.name FROM tagent_module m JOIN tagent a ON a.id_agent=m.id_agent \
+        WHERE m.delete_pending=0 AND CRC32(LOWER(m.name)) IN (SELECT CRC32(LOWER(v.name)) FROM JSON_TABLE(?, '$[*]' \
+        COLUMNS (name TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v) AND ", in_scope!("a.id_group"));
     FIND_AGENTS = concat!("SELECT id_agent, alias FROM tagent WHERE (?='' OR name LIKE ? OR alias COLLATE utf8mb4_bin LIKE ? OR id_agent=?) \
         AND ", in_scope!("id_group"), " ORDER BY alias LIMIT 10001");
     FIRED_AGENTS = concat!("SELECT w.id_agent, COUNT(DISTINCT w.id_agent_module) FROM talert_template_modules w ", fired!(),
@@ -272,6 +276,17 @@ impl Store {
         read!(self, "searching for modules", |c| {
             let query = sqlx::query_as::<_, (String, String)>(MASKED_MODULE_NAMES);
             Ok(query.bind_scope(self.scope()).fetch_all(&mut *c).await?)
+        })
+    }
+
+    /// Returns the names of modules that are among these, ignoring case. It may return a few others too.
+    #[boxed]
+    pub async fn module_names_among(&self, names: &[String]) -> Result<Vec<String>, StoreError> {
+        let names = serde_json::Value::from(names).to_string();
+        read!(self, "searching for modules", |c| {
+            let query = sqlx::query_as::<_, (String,)>(MODULE_NAMES_AMONG).bind(&names);
+            let rows = query.bind_scope(self.scope()).fetch_all(&mut *c).await?;
+            Ok(rows.into_iter().map(|(name,)| name).collect())
         })
     }
 

@@ -79,6 +79,7 @@ impl ScopedStore {
         delayed_agents(check_nodes: &[String], report_nodes: &[String], now: i64) -> Result<HashSet<AgentId>>;
         find_agents(name: &str) -> Result<Vec<(AgentId, String)>>;
         masked_module_names() -> Result<Vec<(String, String)>>;
+        module_names_among(names: &[String]) -> Result<Vec<String>>;
         find_modules(filter: &ModulePattern) -> Result<Vec<(ModuleId, String, String)>>;
         groups() -> Result<Vec<Group>>;
         match_agents(words: &[String]) -> Result<WordMatches>;

@@ -423,3 +423,39 @@ async fn a_template_change_across_5000_agents() {
     let changed = f.db.rows("SELECT COUNT(*) FROM tagent_module WHERE min_critical=95").await.unwrap();
     assert_eq!(changed, [(2 * AGENTS).to_string()]);
 }
+
+#[tokio::test]
+async fn a_managed_check_that_loses_the_secret_in_its_name_stays_in_its_policy_and_its_rules() {
+    let mut f = Fixture::new().await;
+    let (former, new) = ("tcp 127.0.0.1:1 send hush", "tcp 127.0.0.1:1 send …");
+    let source = format!(
+        "name: Server\nchecks: [{{name: '{former}', check: '{former}', interval: 5m}}]\n\
+         rules: [{{name: Down, modules: '{former}', when: critical, notify: Hook}}]"
+    );
+    f.run(&template(&source)).await.unwrap();
+    f.run(&policy("Web", &[])).await.unwrap();
+    let first = f.add_agent("web-1", "127.0.0.1", GroupId(10)).await;
+    f.settle().await;
+    let id = f.module(first, former).await.unwrap().id;
+
+    f.db.execute("DELETE FROM tconfig WHERE token='exposed_secrets_reported'").await.unwrap();
+    let mut report = exposed_secrets::ReportExposedSecrets::default();
+    for module in f.console.possibly_exposed_after(ModuleId(0)).await.unwrap() {
+        report.add(&module);
+    }
+    f.run(&report).await.unwrap();
+    f.run(&template(&source.replace("5m", "7m"))).await.unwrap();
+    let second = f.add_agent("web-2", "127.0.0.2", GroupId(10)).await;
+    f.settle().await;
+
+    let check = f.module(first, new).await.unwrap();
+    assert_eq!((check.id, check.interval_s, check.disabled), (id, 420, false));
+    assert_eq!(f.module(first, former).await, None);
+    // The template still has the former name.
+    assert!(f.module(second, former).await.is_some());
+    let scope = f.rule().await.unwrap().scope;
+    for (agent, name) in [("web-1", new), ("web-2", former)] {
+        let agent = Agent { name: agent.into(), ..Agent::default() };
+        assert!(scope.covers(&agent, elpis_monitor::tags::ModuleRef::untagged(name)), "{name}: {scope:?}");
+    }
+}

@@ -4,6 +4,7 @@
 use elpis_console_core::config::RenamedModules;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::definition::{self, OMITTED_TEXT};
+use elpis_monitor::check::http::RESPONSE_TIME_SUFFIX;
 use elpis_monitor::check::secret_names::{self, numbered, split_number};
 use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::setting::may_contain_secret;
@@ -47,18 +48,41 @@ fn replaces(module: &Module, former: &str) -> bool {
     let is_alike =
         start.split_whitespace().zip(former.split_whitespace()).all(|(new, old)| old.contains(new));
     let new = module.check.as_ref().filter(|_| is_alike);
-    new.and_then(|check| secret_names::replacement(former, check))
-        .is_some_and(|new| new == module.name || new == split_number(&module.name).0)
+    new.and_then(|check| secret_names::replacement(former, check)).is_some_and(|new| {
+        let web_check =
+            module.name.strip_suffix(RESPONSE_TIME_SUFFIX).zip(new.strip_suffix(RESPONSE_TIME_SUFFIX));
+        [(module.name.as_str(), new.as_str())]
+            .into_iter()
+            .chain(web_check)
+            .any(|(name, new)| new == name || new == split_number(name).0)
+    })
 }
 
-/// Returns whether a name has the secret that a check has now.
+/// Returns whether the secrets in a name are those that a check has now. One check's secret may be a part of another's.
 fn has_secret_of(module: &Module, name: &str) -> bool {
-    module.check.as_ref().is_some_and(|check| {
-        let has_value = |secret: &String| !secrets::is_common(secret) && name.contains(secret.as_str());
-        secret_names::is_released_default(name, check)
-            || omitted_text(module).is_some_and(|text| name.contains(&text))
-            || secrets::values(Plugin::of(check), check.parameter("plugin_arguments")).iter().any(has_value)
-    })
+    let Some(check) = &module.check else { return false };
+    let has_text =
+        |text: String| name.split(&text).skip(1).any(|rest| rest.is_empty() || rest.starts_with([' ', ')']));
+    if secret_names::is_released_default(name, check)
+        || definition::formerly_displayed(check).is_some_and(has_text)
+    {
+        return true;
+    }
+    let Some(masked) = secret_names::replacement(name, check) else { return false };
+    let unquoted = |text: &str| text.replace(['"', '\'', '\\'], "");
+    let values = secrets::values(Plugin::of(check), check.parameter("plugin_arguments"));
+    let values = values.iter().map(String::as_str).chain([check.send.as_str(), OMITTED_TEXT]);
+    let (values, name, masked) = (Vec::from_iter(values.map(unquoted)), unquoted(name), unquoted(&masked));
+    // Fills each gap with any of the values, and keeps what remains of the name.
+    let mut parts = masked.split(OMITTED_TEXT);
+    let mut rests = BTreeSet::from_iter(parts.next().and_then(|start| name.strip_prefix(start)));
+    for part in parts {
+        let filled = rests
+            .into_iter()
+            .flat_map(|rest| values.iter().filter_map(move |value| rest.strip_prefix(value.as_str())));
+        rests = filled.filter_map(|rest| rest.strip_prefix(part)).collect();
+    }
+    rests.contains("")
 }
 
 /// The names that are in use, and the texts of their checks.
@@ -130,7 +154,7 @@ impl DefaultNames {
         self.new_name(agent, &name).unwrap_or(name)
     }
 
-    fn new_name(&self, agent: &str, name: &str) -> Option<String> {
+    pub(super) fn new_name(&self, agent: &str, name: &str) -> Option<String> {
         let renamed = |former: &str| {
             let recognized = self.renamed.get(agent).and_then(|names| names.get(former));
             let was_named = |module: &&Module| replaces(module, former) && has_secret_of(module, former);
@@ -143,25 +167,38 @@ impl DefaultNames {
         renamed(name).or_else(of_metric)
     }
 
-    /// Returns what has replaced a name on one agent, or on any.
-    pub(super) fn new_names(&self, agent: Option<&str>, name: &str) -> BTreeSet<String> {
+    /// Returns what has replaced a name on one agent, or on any, each with the agent.
+    pub(super) fn new_names(&self, agent: Option<&str>, name: &str) -> BTreeSet<(String, String)> {
         let agents = self.masked.keys().chain(self.renamed.keys());
         agents
             .filter(|one| agent.is_none_or(|only| only == one.as_str()))
-            .filter_map(|one| self.new_name(one, name))
+            .filter_map(|one| Some((one.clone(), self.new_name(one, name)?)))
             .collect()
     }
 
     /// Gives an unnamed check with the definition `line` the name that it got from an earlier release, if the agent has a
     /// check of that name. Those releases put the text into the name, and adding the check again must not duplicate it.
     /// Returns whether the check now has that name.
-    pub fn keep_released_name(&self, agent: &str, line: &str, module: &mut Module) -> bool {
+    fn keep_released_name(&self, agent: &str, line: &str, module: &mut Module) -> bool {
         let released = released_name(line, module);
         // The names are equal if the secret lies beyond their maximum length.
         let is_kept = |name: &String| *name == module.name || self.is_stored(agent, name);
         let Some(name) = released.filter(is_kept) else { return false };
         module.name = name;
         true
+    }
+
+    /// Like [`DefaultNames::assign`], for a check whose secret in `line` is replaced by a setting. That secret is never stored,
+    /// so only the name that it once had can tell checks apart.
+    pub fn assign_by_former_name(&mut self, agent: &str, line: &str, module: &mut Module) {
+        let Some(former) = released_name(line, module) else { return };
+        if self.keep_released_name(agent, line, module) {
+            return;
+        }
+        if let Some(name) = self.new_name(agent, &former) {
+            module.name = name;
+        }
+        self.renamed.entry(agent.to_owned()).or_default().insert(former, module.name.clone());
     }
 
     /// Renames an unnamed check to the agent's check with the same definition, `line`, or else to the first unused name.
@@ -212,6 +249,8 @@ mod tests {
             ("plugin a --token b: size", "plugin a --token …: size"),
             ("tcp h:1 send b", "tcp h:1 send … (2)"),
             ("plugin a --token c", "plugin a --token c"),
+            ("plugin a --token b2", "plugin a --token b2"),
+            ("tcp h:1 send b c", "tcp h:1 send b c"),
             ("plugin a --token old", "plugin a --token old"),
         ] {
             assert_eq!(names.current_name("web", name.to_owned()), current);

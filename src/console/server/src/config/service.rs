@@ -230,6 +230,42 @@ fn partly_applied(error: ApiError, committed: &[AuditChange]) -> ApiError {
 mod tests {
     use super::*;
 
+    /// Adds the path of each key in a schema that has no keys of its own, and whether it seems to name modules.
+    fn add_keys(path: &str, schema: &Value, keys: &mut Vec<(String, bool)>) {
+        let count = keys.len();
+        let item = schema.get("items").unwrap_or(schema);
+        for one in item["anyOf"].as_array().into_iter().flatten().chain([item]) {
+            for (key, property) in one["properties"].as_object().into_iter().flatten() {
+                add_keys(&format!("{path}.{key}"), property, keys);
+            }
+        }
+        if keys.len() == count {
+            let has_syntax = schema["description"].as_str().is_some_and(|text| text.contains("MODULE"));
+            keys.push((path.to_owned(), has_syntax || path.ends_with("module") || path.ends_with("modules")));
+        }
+    }
+
+    #[test]
+    fn former_names_are_translated_wherever_a_file_names_a_module() {
+        // Templates and policies use the names in the templates, which the update does not change.
+        let unaffected = "acme alert_commands audit_stream backups channels credentials custom_fields delivery discovery \
+            groups history identity_providers incident_sources menu_links mibs news on_call_overrides pandora_api \
+            password_policy plugins policies remote_recording remote_targets report_schedules retention roles settings \
+            sign_in sql_access sync_remotes templates trap_filters trap_rules trap_settings trap_users users";
+        let (translated, mut keys, mut missing) = (former_names::translated_keys(), Vec::new(), Vec::new());
+        for section in sections(&crate::features::FEATURES) {
+            add_keys(section.key, &(section.schema)(), &mut keys);
+            let mut known =
+                translated.iter().filter_map(|key| key.split('.').next()).chain(unaffected.split(' '));
+            missing.extend((!known.any(|key| key == section.key)).then(|| section.key.to_owned()));
+        }
+        let unknown = translated.iter().filter(|key| keys.iter().all(|(path, _)| path != *key));
+        assert_eq!(Vec::from_iter(unknown), [""; 0]);
+        keys.retain(|(path, names_module)| *names_module && path != "policies.removed_modules");
+        missing.extend(keys.into_iter().map(|(path, _)| path).filter(|path| !translated.contains(path)));
+        assert_eq!(missing, [""; 0], "add these to `PLACES` in former_names.rs, unless they name no module");
+    }
+
     #[test]
     fn a_large_export_omits_backgrounds_before_it_is_refused() {
         let export = |other_bytes: usize| {

@@ -42,6 +42,7 @@ mod enrollment;
 mod events;
 mod every_operation;
 mod export;
+mod former_names;
 mod generated_client;
 mod graph_interaction;
 mod graph_layers;

@@ -17,7 +17,8 @@ pub struct Rename {
     pub from: String,
     /// The new alias or name.
     pub to: String,
-    /// Whether the new name only omits a secret. An entry for all agents then remains one, because a list cannot name a fleet.
+    /// Whether the new name only omits a secret. No module that had another name may have or get it on any agent, so that an
+    /// entry for all agents can remain one.
     pub hides_secret: bool,
     /// Whether the previous name shows a secret and no module keeps it, so that no entry may keep it either.
     pub is_retired: bool,
@@ -65,7 +66,6 @@ pub struct RewriteLimits {
 }
 
 /// Returns a scope that selects as many of the renamed objects as the limits allow, and the same others as before.
-/// Only a name without its secret may also select the modules that differ in that secret.
 /// `renames` are all of modules or all of aliases. `agents` have their new aliases.
 pub fn follow_renames(scope: &Scope, renames: &[Rename], agents: &[Agent], limits: RewriteLimits) -> Scope {
     let is_module = renames.iter().any(|rename| rename.is_module);
@@ -89,7 +89,7 @@ pub fn follow_renames(scope: &Scope, renames: &[Rename], agents: &[Agent], limit
         (limits.accepts)(&new) && rewriter.selected.iter().all(|agent| new.covers_agent(agent))
     });
     let mut list = replaced.unwrap_or_else(|| original.clone());
-    for rename in renames.iter().filter(|_| limits.may_add) {
+    for rename in renames.iter().filter(|rename| limits.may_add || rewriter.is_for_all_agents(rename)) {
         if !rename.is_in(&with_list(&list))
             && let Some(entry) = rewriter.own_entry(rename, true)
         {
@@ -119,12 +119,17 @@ fn matches_any(list: &str, agents: &[&Agent]) -> bool {
 }
 
 impl Rewriter<'_> {
+    /// Returns whether an entry for all agents selected a module, and one with the new name would select no others.
+    fn is_for_all_agents(&self, rename: &Rename) -> bool {
+        let is_for_all =
+            |entry: &Entry<'_>| entry.agent.is_none() && rename.is_matched_as(entry, &rename.from);
+        rename.hides_secret && name_list::any(&self.scope.modules, is_for_all)
+    }
+
     /// Returns an entry that adds nothing but the renamed object; `None` = other agents have both of its names.
     fn own_entry(&self, rename: &Rename, is_quoted: bool) -> Option<String> {
         if rename.is_module {
-            let is_for_all =
-                |entry: &Entry<'_>| entry.agent.is_none() && rename.is_matched_as(entry, &rename.from);
-            if rename.hides_secret && name_list::any(&self.scope.modules, is_for_all) {
+            if self.is_for_all_agents(rename) {
                 return Some(name_list::exact(&rename.to));
             }
             return Some(quoted_entry(&[&rename.to], Some(&rename.agent.name)));
@@ -165,7 +170,7 @@ impl Rewriter<'_> {
         let (mut texts, mut has_changed) = (Vec::<String>::new(), false);
         for (rename, entry) in &all {
             if is_retired(entry) {
-                // The new names may be numbered differently on each agent.
+                // An entry ignores case, so it may stand for several secrets.
                 let renames = self.renames.iter().filter(|rename| rename.outdates(entry));
                 let names: BTreeSet<&str> = renames.map(|rename| rename.to.as_str()).collect();
                 for text in names.into_iter().map(|name| entry.with_name(name)) {
@@ -286,6 +291,7 @@ mod tests {
             ("nt pw 5,80", "nt pw 5,80", true, false, "nt …, nt … (2)"),
             (r#"exact:"nt pw" on "a1""#, "nt pw", true, true, r#"exact:"nt …" on "a1""#),
             ("nt p*", "nt pw", true, true, r#"nt p*, exact:"nt …", exact:"nt … (2)""#),
+            ("n* pw", "nt pw", true, false, r#"n* pw, exact:"nt …", exact:"nt … (2)""#),
             ("nt pw", "nt pw", false, true, r#"nt pw, exact:"nt …", exact:"nt … (2)""#),
         ] {
             let rename = |agent: &Agent| Rename {

@@ -201,13 +201,16 @@ pub(crate) async fn update_modules(
     Box::pin(update_and_announce(c, changes, now, None)).await
 }
 
+/// Returns whether selectors must lose a former name.
+type IsRetired<'a> = &'a (dyn Fn(&str) -> bool + Sync);
+
 /// Like [`update_modules`], for names that lose a secret. Selectors lose the former names that `is_retired` accepts, even where
 /// they apply to all agents.
 pub(crate) async fn update_retiring_names(
     c: &mut MySqlConnection,
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,
-    is_retired: fn(&str) -> bool,
+    is_retired: IsRetired<'_>,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     Box::pin(update_and_announce(c, changes, now, Some(is_retired))).await
 }
@@ -217,7 +220,7 @@ async fn update_and_announce(
     c: &mut MySqlConnection,
     changes: &[SettingsUpdate<ModuleId>],
     now: i64,
-    is_retired: Option<fn(&str) -> bool>,
+    is_retired: Option<IsRetired<'_>>,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let mut locked = LockedRows::read(c, changes).await?;
     let by_id: HashMap<ModuleId, &SettingsUpdate<ModuleId>> =

@@ -39,8 +39,12 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
         let (subject, mut modules, mut companions) = (format!("agent {name}"), Vec::new(), Vec::new());
         // Performance data may precede its check.
         for item in MODULE_LISTS.iter().filter_map(|key| object.get(*key)?.as_array()).flatten() {
-            if let Some(former) = item["name"].as_str() {
-                default_names.recognize(&name, former, |stored| has_settings(item, stored));
+            let released = || {
+                item.as_object().filter(|object| replaces_secret(object))?;
+                definition::released_name(definition_text(item))
+            };
+            if let Some(former) = item["name"].as_str().map(str::to_owned).or_else(released) {
+                default_names.recognize(&name, &former, |stored| has_settings(item, stored));
             }
         }
         for key in MODULE_LISTS {
@@ -82,6 +86,11 @@ pub(super) async fn agents(plan: &mut Plan, value: Value) -> Result<(), ApiError
     }
     plan.renamed_modules = default_names.renamed;
     report_invalid_values(plan).await
+}
+
+/// Returns whether a module has a key that replaces the secret in its definition.
+fn replaces_secret(module: &Object) -> bool {
+    module.contains_key("url") || module.contains_key("plugin_arguments")
 }
 
 /// Returns whether a module in the file has the arguments, URL and text of a stored check. An unresolved reference keeps them.
@@ -186,11 +195,10 @@ fn parse_module(
     let name = name.map(|name| default_names.current_name(agent, name));
     let mut module = match object.remove("check") {
         Some(Value::String(definition)) => {
-            // A secret that another key replaces is never stored, so it cannot tell checks apart.
-            let is_replaced = object.contains_key("url") || object.contains_key("plugin_arguments");
+            let is_replaced = replaces_secret(&object);
             let assign_name = |base: &mut Module| {
                 if name.is_none() && is_replaced {
-                    default_names.keep_released_name(agent, &definition, base);
+                    default_names.assign_by_former_name(agent, &definition, base);
                 } else if name.is_none() {
                     default_names.assign(agent, &definition, base);
                 }
