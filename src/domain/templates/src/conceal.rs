@@ -17,6 +17,10 @@ impl CheckItem {
         // A template that was made from an agent has the default names of its checks.
         self.name = secret_names::mask(&self.name);
         if !self.is_plugin() {
+            // A URL's parameters may be secret.
+            for text in self.settings.values_mut().chain([&mut self.check]) {
+                *text = secret_names::mask(text);
+            }
             return;
         }
         let plugin = self.settings.get("plugin").cloned();

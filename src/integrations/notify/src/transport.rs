@@ -48,11 +48,11 @@ impl Default for Properties {
 pub enum Outcome {
     /// The receiver accepted the notification, with this response.
     Sent(String),
-    /// Some recipients have the email, and these others will not get it.
+    /// Some recipients have the notification, and these others will not get it.
     Partial {
         /// The server's responses.
         reason: String,
-        /// The addresses; not empty.
+        /// The addresses or numbers; not empty.
         missed: Vec<String>,
     },
     /// A transient failure.

@@ -2,6 +2,9 @@
 //! and removes them from the names.
 //! The `tconfig` token `exposed_secrets_reported` records that this has been done.
 
+pub use super::secret_traces::EraseSecretTraces;
+
+use super::secret_traces;
 use crate::db::columns::{self, module_columns};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, SettingsUpdate, json_ids};
 use crate::db::encryption::modules::decrypt_modules;
@@ -26,21 +29,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 /// Maximum number of checks that an event names.
 const MAX_NAMES: usize = 10;
 
-/// Expands to a statement that replaces the former names of checks in a column. It covers their performance data too.
-macro_rules! rename_in {
-    ($table:literal, $column:literal) => {
-        concat!(
-            "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (agent INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]', \
-             name TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[2]', \
-             former TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[3]', \
-             masked TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[4]')) v \
-             STRAIGHT_JOIN tagent_module m ON m.id_agent=v.agent AND (m.id_agent_module=v.id OR LOCATE(CONCAT(v.name, ': '), m.name)=1) \
-             STRAIGHT_JOIN ", $table, " t ON t.id_agent_module=m.id_agent_module \
-             SET t.", $column, "=REPLACE(t.", $column, ", v.former, v.masked)"
-        )
-    };
-}
-
 statements! {
     IS_REPORTED = "SELECT value FROM tconfig WHERE token='exposed_secrets_reported'";
     /// Only the first of several consoles inserts a row.
@@ -49,8 +37,6 @@ statements! {
         AND (m.id_type_module IN (30, 31, 32, 33, 38, 70, 71, 72, 73, 74, 81) OR m.name LIKE 'plugin%' \
         OR m.name LIKE '% send %' OR m.name LIKE '%…%') AND m.delete_pending=0 \
         ORDER BY m.id_agent_module LIMIT 1000");
-    RENAME_IN_EVENTS = rename_in!("tevent", "event");
-    RENAME_IN_NOTIFICATIONS = rename_in!("tmessage", "news");
     MANAGED = "SELECT i.id_agent_module FROM JSON_TABLE(?, '$[*]' COLUMNS (agent INT UNSIGNED PATH '$[0]', \
         id INT UNSIGNED PATH '$[1]')) v STRAIGHT_JOIN tpolicy_item i ON i.id_agent=v.agent AND i.id_agent_module=v.id";
     AGENT_NAMES = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
@@ -133,6 +119,14 @@ impl ReportExposedSecrets {
             None => return self.keep(name),
         };
         self.exposed.push(Exposed { id: module.id, agent: module.agent, name: name.clone(), remedy });
+    }
+
+    /// Returns the commands that clean the checks' stored texts afterwards. Those are too many for one transaction.
+    pub fn traces(&self) -> impl Iterator<Item = EraseSecretTraces> {
+        let former = |one: &Exposed| (one.id, one.name.clone());
+        self.exposed
+            .chunks(secret_traces::BATCH)
+            .map(move |some| EraseSecretTraces(some.iter().map(former).collect()))
     }
 
     fn keep(&mut self, name: &str) {
@@ -238,7 +232,7 @@ fn rename_text(agent: &str, checks: &[String]) -> String {
     )
 }
 
-/// Renames checks, also in their events and notifications. Returns the audit records, without the former names.
+/// Renames checks. Returns the audit records, without the former names.
 async fn rename(
     c: &mut MySqlConnection,
     renames: &BTreeMap<ModuleId, (&Exposed, String)>,
@@ -265,27 +259,12 @@ async fn rename(
     let is_retired =
         |name: &str| secret_names::mask(name) != name && !check_names(name).any(|one| kept.contains(&one));
     let mut affected = Box::pin(update_retiring_names(c, &updates, now, &is_retired)).await?;
-    let rows = |encode: fn(&str) -> String| {
-        let row = |(check, new): &(&Exposed, String)| {
-            json!([check.agent.0, check.id.0, new, encode(&check.name), encode(new)])
-        };
-        Value::from_iter(renames.values().map(row)).to_string()
-    };
-    let (plain, quoted) = (rows(str::to_owned), rows(within_json));
-    sqlx::query(RENAME_IN_EVENTS).bind(plain).execute(&mut *c).await?;
-    sqlx::query(RENAME_IN_NOTIFICATIONS).bind(quoted).execute(&mut *c).await?;
     for change in &mut affected {
         change.name = renames.get(&ModuleId(change.id)).map(|(_, new)| new.clone()).unwrap_or_default();
         change.changes = vec![("name".to_owned(), String::new(), String::new())];
         change.values.clear();
     }
     Ok(affected)
-}
-
-/// Returns a text as it appears within a JSON string.
-fn within_json(text: &str) -> String {
-    let quoted = Value::from(text).to_string();
-    quoted[1..quoted.len() - 1].to_owned()
 }
 
 #[async_trait]
@@ -317,8 +296,6 @@ impl Command for ReportExposedSecrets {
             warnings.extend(texts.map(|text| events::warning(GroupId(0), text, now)));
         }
         events::insert(c, &warnings).await?;
-        let former = self.exposed.iter().map(|one| (one.id, one.name.as_str())).collect();
-        affected.extend(Box::pin(super::secret_traces::erase(c, &former)).await?);
         affected.push(AuditChange::new(AuditAction::Run, "job", 0, "search for exposed secrets"));
         Ok(Applied { output: (), affected })
     }

@@ -4,12 +4,13 @@
 use crate::DbRole::Console;
 use crate::db::changes::write::record_change;
 use crate::db::columns::{self, Reader, agent_columns, module_columns};
-use crate::db::command::{AuditAction, AuditChange, json_ids};
+use crate::db::command::{Applied, AuditAction, AuditChange, Command, json_ids};
 use crate::db::encryption::modules::decrypt_modules;
 use crate::db::entity::Entity;
 use crate::db::schema_state::require_migrated;
 use crate::db::statements::{by_role, statements};
 use crate::db::transaction::TxAbort;
+use async_trait::async_trait;
 use elpis_monitor::check::definition::OMITTED_TEXT;
 use elpis_monitor::check::secret_names::numbered;
 use elpis_monitor::format::ellipsize;
@@ -21,8 +22,8 @@ use sqlx::mysql::MySqlConnection;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of checks that one statement covers.
-const BATCH: usize = 100;
+/// The number of checks that one transaction covers. Each may have months of samples and events.
+pub(super) const BATCH: usize = 10;
 /// The number of a check's secrets that `cleaned!` replaces.
 const MAX_SECRETS: usize = 4;
 /// Leaves room for a number within the maximum length of a name.
@@ -33,6 +34,7 @@ macro_rules! checks {
     () => {
         "JSON_TABLE(?, '$[*]' COLUMNS (agent INT UNSIGNED PATH '$[0]', id INT UNSIGNED PATH '$[1]', \
          name TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[2]', \
+         masked TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[8]', \
          former TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[3]', \
          s1 TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[4]', \
          s2 TEXT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$[5]', \
@@ -48,7 +50,7 @@ macro_rules! cleaned {
         concat!(
             "REPLACE(REPLACE(REPLACE(REPLACE(REPLACE(",
             $column,
-            ", v.former, v.name), v.s1, '…'), v.s2, '…'), v.s3, '…'), v.s4, '…')"
+            ", v.former, v.masked), v.s1, '…'), v.s2, '…'), v.s3, '…'), v.s4, '…')"
         )
     };
 }
@@ -138,9 +140,11 @@ fn distinctive_secrets(module: &Module) -> Vec<String> {
 /// Returns the parameter of `checks!`.
 fn rows(checks: &[(&Module, &str)], encode: fn(&str) -> String) -> String {
     let row = |(module, former): &(&Module, &str)| {
-        let mut row = vec![json!(module.agent.0), json!(module.id.0), json!(module.name), json!(former)];
+        let mut row =
+            vec![json!(module.agent.0), json!(module.id.0), json!(module.name), json!(encode(former))];
         let secrets = distinctive_secrets(module).into_iter().chain(std::iter::repeat(String::new()));
         row.extend(secrets.take(MAX_SECRETS).map(|secret| json!(encode(&secret))));
+        row.push(json!(encode(&module.name)));
         row
     };
     Value::from_iter(checks.iter().map(row)).to_string()
@@ -178,28 +182,31 @@ async fn rename_labels(
     Ok(names.iter().map(audit).collect())
 }
 
-/// Cleans the texts of the modules that had these names before the update. Returns the audit records of renamed modules.
-pub(super) async fn erase(
-    c: &mut MySqlConnection,
-    former: &BTreeMap<ModuleId, &str>,
-) -> Result<Vec<AuditChange>, TxAbort> {
-    let (ids, mut affected) = (Vec::from_iter(former.keys().map(|id| id.0)), Vec::new());
-    for batch in ids.chunks(BATCH) {
-        let found = sqlx::query(MODULES).bind(json_ids(batch.iter().copied())).fetch_all(&mut *c).await?;
+/// Cleans the texts of the modules that had these names before the update. It is idempotent.
+#[derive(Debug)]
+pub struct EraseSecretTraces(pub(super) BTreeMap<ModuleId, String>);
+
+#[async_trait]
+impl Command for EraseSecretTraces {
+    type Output = ();
+    const DESCRIPTION: &'static str = "removing exposed secrets from stored texts";
+
+    async fn apply(&self, c: &mut MySqlConnection, _now: i64) -> Result<Applied<()>, TxAbort> {
+        let found =
+            sqlx::query(MODULES).bind(json_ids(self.0.keys().map(|id| id.0))).fetch_all(&mut *c).await?;
         let mut modules = columns::modules(c, found).await?;
         modules.retain(Module::is_check);
         decrypt_modules(c, modules.iter_mut().collect()).await?;
         let checks: Vec<_> =
-            modules.iter().filter_map(|module| Some((module, *former.get(&module.id)?))).collect();
+            modules.iter().filter_map(|module| Some((module, self.0.get(&module.id)?.as_str()))).collect();
         let plain = rows(&checks, str::to_owned);
         let output = [VALUES, ERRORS, SAMPLES, EVENTS, EVENT_VALUES, PROBLEM_VALUES, PROBLEM_ERRORS];
         for statement in output.into_iter().chain([TITLES, DESCRIPTIONS, NOTES, TIMELINES, LINKS]) {
             require_migrated::<74, _>(sqlx::query(statement).bind(&plain).execute(&mut *c).await)?;
         }
         sqlx::query(NOTIFICATIONS).bind(rows(&checks, within_json)).execute(&mut *c).await?;
-        affected.extend(rename_labels(c, &checks).await?);
+        Ok(Applied { output: (), affected: rename_labels(c, &checks).await? })
     }
-    Ok(affected)
 }
 
 /// Returns a text as it appears within a JSON string.

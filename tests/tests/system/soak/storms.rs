@@ -8,6 +8,8 @@ use std::path::PathBuf;
 const AGENTS: usize = 400;
 const MODULES_PER_AGENT: usize = 100;
 const FAILING_AGENTS: usize = 50;
+/// The first half fills the buffer pool, and the statement caches of the primary's connections.
+const STORMS: usize = 20;
 /// A machine with 2 GiB, less 300 MiB for its system.
 const NODE_MIB: u64 = 2048 - 300;
 /// What remains beside a full buffer pool.
@@ -90,8 +92,8 @@ impl Drop for MemoryLimit {
 }
 
 #[test]
-#[ignore = "5 minutes: make soak"]
-fn memory_levels_off_in_ten_storms() {
+#[ignore = "9 minutes: make soak"]
+fn memory_levels_off_and_notifications_continue_in_storms() {
     let mut limits = Vec::new();
     let dev = DevCluster::managed(&[]);
     // The memory that is already in use stays with the old cgroup.
@@ -103,16 +105,20 @@ fn memory_levels_off_in_ten_storms() {
     dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/", webhook.port)]);
     dev.run(&["alert", "rule", "set", "Critical", "--gather", "0", "--consecutive-samples", "1"]);
     report(&dev, 0, 1);
-    let storms = Vec::from_iter((1..=10).map(|storm| {
+    let storms = Vec::from_iter((1..=STORMS).map(|storm| {
         report(&dev, 2 * storm - 1, 95);
+        // The storms queue more notifications than one webhook takes, so a backlog grows.
+        let received = webhook.received().len();
         report(&dev, 2 * storm, 1);
+        dev.wait_until("notifications continue", TIMEOUT, || webhook.received().len() > received);
         [1, 2, 3].map(|node| measure(&dev, node))
     }));
     for node in 0..NODES.len() {
         let mib = Vec::from_iter(storms.iter().map(|storm| storm[node].1));
         println!("{}: {mib:?} MiB besides the buffer pool", NODES[node]);
-        assert_eq!(storms[0][node].0, storms[9][node].0, "a process has restarted");
-        assert!(mib.iter().all(|mib| *mib <= BUDGET_MIB) && mib[9] <= mib[5] + mib[5] / 10 + 20, "{mib:?}");
+        assert_eq!(storms[0][node].0, storms[STORMS - 1][node].0, "a process has restarted");
+        let peak = |mib: &[u64]| *mib.iter().max().unwrap();
+        let (first, second) = mib.split_at(STORMS / 2);
+        assert!(peak(&mib) <= BUDGET_MIB && peak(second) <= peak(first) + 30, "{mib:?}");
     }
-    assert!(!webhook.received().is_empty());
 }

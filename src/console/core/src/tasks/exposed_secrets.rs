@@ -7,35 +7,47 @@ use crate::app::App;
 use crate::auth::SystemDb;
 use crate::http::error::ApiError;
 use elpis_monitor::ModuleId;
-use elpis_store::exposed_secrets::ReportExposedSecrets;
+use elpis_store::exposed_secrets::{EraseSecretTraces, ReportExposedSecrets};
 use elpis_tasks::Next;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 pub(super) async fn run(app: &App, db: &SystemDb) {
     let mut task = app.tasks.start("report exposed secrets", Duration::from_secs(2));
+    // These have the former names, and so are not stored.
+    let mut traces = VecDeque::new();
     loop {
-        task.finish_step(run_once(app, db).await).await;
+        task.finish_step(run_once(app, db, &mut traces).await).await;
     }
 }
 
-async fn run_once(app: &App, db: &SystemDb) -> Result<Next, ApiError> {
+async fn run_once(
+    app: &App,
+    db: &SystemDb,
+    traces: &mut VecDeque<EraseSecretTraces>,
+) -> Result<Next, ApiError> {
     if !app.db.can_write() {
         return Ok(Next::Interval);
     }
     // A restored backup may need the step again.
-    if db.store.are_exposed_secrets_reported().await? {
-        return Ok(Next::OnChange);
+    if !db.store.are_exposed_secrets_reported().await? {
+        if !is_updated(&*app.node.get().await?) {
+            return Ok(Next::Interval);
+        }
+        let (mut report, mut after) = (ReportExposedSecrets::default(), ModuleId(0));
+        loop {
+            let checks = db.store.possibly_exposed_after(after).await?;
+            let Some(last) = checks.last() else { break };
+            after = last.id;
+            checks.iter().for_each(|check| report.add(check));
+        }
+        *traces = report.traces().collect();
+        execute_as_cluster(app, db, "update secrets", &report).await?;
     }
-    if !is_updated(&*app.node.get().await?) {
-        return Ok(Next::Interval);
+    let Some(some) = traces.pop_front() else { return Ok(Next::OnChange) };
+    if let Err(error) = execute_as_cluster(app, db, "update secrets", &some).await {
+        traces.push_back(some);
+        return Err(error);
     }
-    let (mut report, mut after) = (ReportExposedSecrets::default(), ModuleId(0));
-    loop {
-        let checks = db.store.possibly_exposed_after(after).await?;
-        let Some(last) = checks.last() else { break };
-        after = last.id;
-        checks.iter().for_each(|check| report.add(check));
-    }
-    execute_as_cluster(app, db, "update secrets", &report).await?;
-    Ok(Next::OnChange)
+    Ok(Next::After(Duration::ZERO))
 }

@@ -117,7 +117,7 @@ async fn every_section_finds_a_check_by_its_former_name() {
         "services": [{
             "name": "Shop", "agent": "a", "members": [format!("a/{ONE} | critical=2"), format!("b/{TWO}")], "critical_at": 2,
         }],
-        "status_pages": [{"name": "shop", "title": "Shop", "components": [format!("Till = b/{TWO}"), format!("Door = a/{ONE}")]}],
+        "status_pages": [{"name": "shop", "title": "Shop", "components": [format!("Till = b/{TWO}"), format!("a/{ONE}")]}],
         "saved_graphs": [{"name": "Load", "group": "Shop", "modules": [{"agent": "b", "module": TWO}]}],
         "maps": [{"name": "Rack", "group": "Shop", "items": [{"agent": "b", "module": TWO}]}],
     });
@@ -125,7 +125,9 @@ async fn every_section_finds_a_check_by_its_former_name() {
     update(&world).await;
     let export = async || socket_request(&world.api_socket(), "GET", "/api/v1/config", "").await.1;
     let before = export().await;
-    assert!(before.contains(&format!("sum({{*/{SECOND}}})")), "{before}");
+    assert!(before.contains(&format!("sum({{*/{SECOND}}})")) && !before.contains("hush"), "{before}");
+    // An earlier export has the default public name.
+    file["status_pages"][0]["components"][1] = format!("{ONE} = a/{ONE}").into();
     apply(&world, &file).await;
     assert_eq!(export().await, before);
 

@@ -37,6 +37,20 @@ async fn assert_absent(web: &mut WebClient, secret: &str, paths: &[&str]) {
     }
 }
 
+/// Waits until only the audit log and the checks' settings have a secret.
+async fn wait_until_erased(world: &World, secret: &str) {
+    let start = Instant::now();
+    loop {
+        let mut columns = world.db.columns_containing(secret).await.unwrap();
+        columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
+        if columns.is_empty() {
+            return;
+        }
+        assert!(start.elapsed() < Duration::from_secs(60), "{secret} is still in {columns:?}");
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
 async fn send_texts(world: &World) -> Vec<String> {
     let rows = world.db.store().await.unwrap().modules(&elpis_store::ModuleFilter::default()).await.unwrap();
     let mut texts: Vec<String> = rows.into_iter().filter_map(|row| Some(row.module.check?.send)).collect();
@@ -228,9 +242,7 @@ async fn an_update_renames_checks_whose_names_show_a_secret() {
     assert_eq!(world.db.rows(names).await.unwrap(), renamed);
     let selected = world.db.rows("SELECT modules FROM talert_templates WHERE name='Windows'").await.unwrap();
     assert_eq!(selected, [renamed[0]]);
-    let mut columns = world.db.columns_containing("hush").await.unwrap();
-    columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
-    assert_eq!(columns, [""; 0]);
+    wait_until_erased(&world, "hush").await;
     let recorded =
         world.db.rows("SELECT detail FROM taudit WHERE operation='update secrets'").await.unwrap().concat();
     assert!(recorded.contains(renamed[0]) && !recorded.contains("hush"), "{recorded}");
@@ -307,7 +319,8 @@ async fn only_editors_see_the_arguments_of_an_unknown_plugin() {
     let (page, module) = (format!("/modules/{id}"), format!("/api/v1/modules/{id}"));
     api(&world, "PATCH", &module, json!({"plugin_arguments": "-H _address_ --as=kim hush"})).await;
     let source = "name: Queues\nvariables: [{name: pin, default: hush-1}]\n\
-        checks: [{name: Jobs, check: 'plugin queue hush-2 {{pin}} with timeout 5'}]\n";
+        checks: [{name: Jobs, check: 'plugin queue hush-2 {{pin}} with timeout 5'}, \
+        {name: Shop, check: 'http http://127.0.0.1:1/?u=kim&p=hush-5'}]\n";
     let file = json!({
         "version": 1,
         "templates": [{"name": "Queues", "source": source}],
@@ -410,15 +423,13 @@ async fn an_update_removes_secrets_from_stored_output_and_incidents() {
     crate::report_schedules::wait_for_rows(&world, warning, "1").await;
 
     for secret in ["hush", "-s public"] {
-        let mut columns = world.db.columns_containing(secret).await.unwrap();
-        columns.retain(|column| !column.starts_with("taudit.") && !column.starts_with("tagent_module.tcp_"));
-        assert_eq!(columns, [""; 0], "{secret}");
+        wait_until_erased(&world, secret).await;
     }
     for (sql, expected) in [
         ("SELECT title FROM tincidence", "plugin check_nt -s … on db"),
         ("SELECT data FROM tagent_data_string", "bad …, …"),
         ("SELECT name FROM tagent_module WHERE position=9", "Queue: … (3)"),
-        ("SELECT LOCATE('hush', detail) FROM taudit WHERE operation='update secrets'", "0"),
+        ("SELECT MAX(LOCATE('hush', detail)) FROM taudit WHERE operation='update secrets'", "0"),
     ] {
         assert_eq!(world.db.rows(sql).await.unwrap(), [expected]);
     }

@@ -139,7 +139,7 @@ impl Transport for SmsTransport {
 fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
     let is_single = outcomes.len() == 1;
     let (mut reasons, mut pending, mut after) = (Vec::new(), Vec::new(), None);
-    let (mut any_sent, mut any_unknown) = (false, false);
+    let (mut any_sent, mut any_unknown, mut missed) = (false, false, Vec::new());
     for (number, outcome) in outcomes {
         let reason = match outcome {
             Outcome::Sent(response) | Outcome::Partial { reason: response, .. } => {
@@ -147,7 +147,10 @@ fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
                 response
             }
             // An SMS has the same length however many problems it is about.
-            Outcome::Failed(reason) | Outcome::TooLarge { reason, .. } => reason,
+            Outcome::Failed(reason) | Outcome::TooLarge { reason, .. } => {
+                missed.push(number.clone());
+                reason
+            }
             Outcome::Retry(retry) => {
                 any_unknown |= retry.maybe_delivered;
                 after = after.max(retry.after);
@@ -163,13 +166,34 @@ fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
         reasons.push(if is_single { reason } else { format!("{number}: {reason}") });
     }
     let reason = reasons.join("; ");
+    // Only the last attempt's result is kept, so it has to include the refused numbers.
+    if !pending.is_empty() {
+        pending.append(&mut missed);
+    }
     if any_unknown {
         Outcome::Unknown { reason, pending }
     } else if !pending.is_empty() {
         Outcome::Retry(Retry { reason, maybe_delivered: false, after, pending })
-    } else if any_sent {
+    } else if !any_sent {
+        Outcome::Failed(reason)
+    } else if missed.is_empty() {
         Outcome::Sent(reason)
     } else {
-        Outcome::Failed(reason)
+        Outcome::Partial { reason, missed }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_number_is_not_hidden_by_the_others() {
+        let (first, second) = ("+1".to_owned(), "+2".to_owned());
+        let beside = |other| combine(vec![(&first, other), (&second, Outcome::Failed("barred".to_owned()))]);
+        let sent = beside(Outcome::Sent("ok".to_owned()));
+        assert!(matches!(&sent, Outcome::Partial { missed, .. } if *missed == ["+2"]), "{sent:?}");
+        let retried = beside(Outcome::unsent("busy"));
+        assert!(matches!(&retried, Outcome::Retry(retry) if retry.pending == ["+1", "+2"]), "{retried:?}");
     }
 }

@@ -12,6 +12,8 @@ use crate::monitoring::derived::names::Candidates;
 use crate::{Store, StoreError, boxed};
 use elpis_derived::{Input, Kind};
 use elpis_i18n::tr;
+use elpis_monitor::check::definition::OMITTED_TEXT;
+use elpis_monitor::check::secret_names;
 use elpis_monitor::{AgentId, GroupId, ModuleId, ModuleType, ValueKind, normalize_name};
 use serde::{Deserialize, Serialize};
 use sqlx::mysql::MySqlConnection;
@@ -99,6 +101,16 @@ fn default_name(name: &str) -> String {
     name.replace('=', ":").chars().take(MAX_TITLE_CHARS).collect()
 }
 
+/// Returns whether a public name is a check's former default name, which has a secret where the current one has `…`.
+fn shows_secret(name: &str, current: &str) -> bool {
+    let is_default = ["plugin", "tcp", "udp"].iter().any(|keyword| current.starts_with(keyword));
+    let start = current.split_once(OMITTED_TEXT).map(|(start, _)| start);
+    is_default
+        && start
+            .and_then(|start| name.strip_prefix(start))
+            .is_some_and(|rest| !rest.starts_with(OMITTED_TEXT))
+}
+
 /// Adds the agent to the default names that occur twice. `is_named` tells whether the user chose the name at an index.
 fn distinguish(components: &mut [Component], is_named: impl Fn(usize) -> bool) {
     let names: Vec<String> = components.iter().map(|one| normalize_name(&one.name)).collect();
@@ -131,11 +143,16 @@ pub(super) async fn read_sources(
         let groups = (page.group_id.0 != 0).then(|| with_descendants(&tree, page.group_id.0));
         let is_within =
             |source: &&Component| groups.as_ref().is_none_or(|all| all.contains(&GroupId(source.group)));
-        for component in &mut page.components {
+        let mut defaults = HashSet::new();
+        for (index, component) in page.components.iter_mut().enumerate() {
             *component = match sources.get(&component.key()).filter(is_within) {
-                Some(source) if component.name.is_empty() => source.clone(),
+                Some(source) if component.name.is_empty() || shows_secret(&component.name, &source.name) => {
+                    defaults.insert(index);
+                    source.clone()
+                }
                 Some(source) => Component { name: component.name.clone(), ..source.clone() },
                 None => Component {
+                    name: secret_names::mask(&component.name),
                     is_missing: true,
                     source: MISSING.to_owned(),
                     label: tr("(missing)").to_owned(),
@@ -143,6 +160,7 @@ pub(super) async fn read_sources(
                 },
             };
         }
+        distinguish(&mut page.components, |index| !defaults.contains(&index));
     }
     Ok(())
 }
@@ -188,7 +206,6 @@ pub(super) async fn replace(
         lines.iter().map(|line| parse(line, &candidates, &page.components)).collect::<Result<Vec<_>, _>>()?;
     page.components.clone_from(&entered);
     read_sources(c, std::slice::from_mut(page)).await?;
-    distinguish(&mut page.components, |index| !entered[index].name.is_empty());
     let mut names = HashSet::new();
     for ((component, entered), line) in page.components.iter().zip(&entered).zip(lines) {
         let why = if component.is_missing && !entered.is_missing {

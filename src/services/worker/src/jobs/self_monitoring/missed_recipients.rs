@@ -4,7 +4,7 @@ use super::report::{Report, capped, numeric};
 use elpis_store::StoreError;
 
 pub(super) fn measure(report: &mut Report<'_>, channels: Result<&Vec<String>, StoreError>) {
-    let description = "Channels whose last email did not reach all recipients";
+    let description = "Channels whose last email or SMS did not reach all recipients";
     let definition = numeric("Missed email recipients".to_owned(), description, "", ("1..", ""));
     match channels {
         Ok(channels) if channels.is_empty() => report.add(definition, capped(0.0, None), ""),
