@@ -225,17 +225,13 @@ type Named<'a> = (String, Labels<'a>, Point);
 fn divide<'a>(
     evaluator: &mut Evaluator<'a>,
     (position, rule): (usize, &Rule),
-    mut vector: Vector<'a>,
+    vector: Vector<'a>,
 ) -> (Vector<'a>, Vector<'a>) {
     if !rule.expression.is_condition() {
         return (vector, Vector::new());
     }
     let Evaluator { counters, trace, .. } = evaluator;
-    if rule.is_short_lived {
-        let empty = vector.values_mut().filter(|point| point.state == State::Empty);
-        empty.for_each(|point| point.state = State::Unmet);
-    }
-    let has_few = vector.len() <= MAX_COUNTED_GROUPS;
+    let keeps_empty = vector.len() <= MAX_COUNTED_GROUPS && !rule.is_short_lived;
     let reported = vector.into_iter().filter(|(labels, point)| {
         let is_met = point.state == State::Met;
         if !rule.unmonitored.is_empty() {
@@ -244,7 +240,7 @@ fn divide<'a>(
         let is_recent = counters.record_match(position, labels, is_met && point.value.is_some());
         match point.state {
             State::Met => true,
-            State::Empty => has_few || is_recent,
+            State::Empty => keeps_empty || is_recent,
             State::Unmet => point.is_measured(trace.has_rate) && (is_recent || counters.take_turn()),
         }
     });

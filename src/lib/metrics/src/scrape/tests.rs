@@ -260,7 +260,7 @@ fn an_unmet_series_is_reported_unless_its_module_has_another_value() {
         ("sum(depth > 5) as x", &["x"]),
         ("sum(depth > 5) as x\nqueries as X", &[]),
         ("depth > 1 as {state} short-lived", &["dead"]),
-        ("count by (state) (depth > 1) as {state} short-lived", &["dead"]),
+        ("count by (state) (depth > 1) as {state} short-lived", &[]),
         ("depth / (depth > 1) as {state}", &[]),
         ("(depth > 0) / (depth > 1) as {state}", &[]),
         ("(depth > 1) / (depth > 1) as {state}", &["dead"]),

@@ -369,6 +369,8 @@ impl Evaluator {
         let Subject { agent, module, .. } = subject;
         let is_unmeasured = subject.state.status == Status::NotInit;
         let reason = subject.state.missing_data().filter(|_| is_unmeasured);
+        // An aggregate may still meet its condition, so this is no recovery.
+        let is_unmet = subject.state.missing_data() == Some(MissingData::Unmet);
         let reasons = [
             (agent.disabled, "the agent was disabled"),
             (module.disabled, "the module was disabled"),
@@ -378,6 +380,7 @@ impl Evaluator {
             (reason == Some(MissingData::Removed), resolution::SERIES_REMOVED),
             (
                 (is_unmeasured && is_built_in(&agent.name))
+                    || (is_unmet && rule.template.condition.is_aggregate())
                     || matches!(reason, Some(MissingData::Retired | MissingData::Dismissed)),
                 "the module is no longer measured",
             ),

@@ -14,7 +14,7 @@ const MAX_REQUESTS: usize = 256;
 const PAUSE_FACTOR: i64 = 3;
 /// Delay after a failed read, in milliseconds.
 const RETRY_DELAY_MS: i64 = 2_000;
-/// Minimum interval between events about failed reads, in milliseconds.
+/// Minimum interval between events about failed reads or lost samples, in milliseconds.
 const ERROR_EVENT_INTERVAL_MS: i64 = 3_600_000;
 
 /// A request with its aggregate value or read error.
@@ -53,10 +53,14 @@ impl AggregateQueue {
         self.requests.insert(request.key, request);
     }
 
-    /// Queues a failed request again. Returns whether an event about failed reads is due.
+    /// Queues a failed request again. Returns whether an event should report that.
     fn retry(&mut self, request: AggregateRequest, now_ms: i64) -> bool {
         self.push(request);
         self.next_read_ms = self.next_read_ms.max(now_ms + RETRY_DELAY_MS);
+        self.may_report(now_ms)
+    }
+
+    fn may_report(&mut self, now_ms: i64) -> bool {
         let is_due = now_ms >= self.next_report_ms;
         if is_due {
             self.next_report_ms = now_ms + ERROR_EVENT_INTERVAL_MS;
@@ -64,12 +68,12 @@ impl AggregateQueue {
         is_due
     }
 
-    /// Records whether an alert's period has lost samples, and returns whether that is new.
-    fn is_new_loss(&mut self, key: AlertKey, has_loss: bool) -> bool {
+    /// Records whether an alert's period has lost samples, and returns whether an event should report that.
+    fn is_new_loss(&mut self, key: AlertKey, has_loss: bool, now_ms: i64) -> bool {
         if !has_loss {
             self.with_loss.remove(&key);
         }
-        has_loss && self.with_loss.insert(key)
+        has_loss && !self.with_loss.contains(&key) && self.may_report(now_ms) && self.with_loss.insert(key)
     }
 
     /// Returns the requests to read now. `required` is the number of batches that cover all samples so far,
@@ -113,7 +117,7 @@ impl Alerts {
             let Some(index) = agent.module_index(module) else { continue };
             let queue = &mut self.aggregates;
             let text = match &result {
-                Ok(aggregate) => queue.is_new_loss(request.key, aggregate.has_loss).then(loss_text),
+                Ok(aggregate) => queue.is_new_loss(request.key, aggregate.has_loss, now_ms).then(loss_text),
                 Err(error) => queue.retry(request, now_ms).then(|| failure_text(error)),
             };
             if let Some(text) = text {
