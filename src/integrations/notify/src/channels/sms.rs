@@ -19,6 +19,9 @@ use std::time::Duration;
 /// Everything but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
+/// Precedes a number among the pending ones that has been refused. It is reported with the last attempt, but not sent again.
+const REFUSED_MARK: &str = "!";
+
 #[derive(Debug)]
 pub(crate) struct SmsTransport {
     phones: SmsTarget,
@@ -130,16 +133,25 @@ impl Transport for SmsTransport {
             for number in select_pending(&self.phones.numbers, |number| pending.contains(number)) {
                 outcomes.push((number, self.send_to(number, &text, notification).await));
             }
-            combine(outcomes)
+            for number in &self.phones.numbers {
+                let is_refused =
+                    pending.iter().any(|one| one.strip_prefix(REFUSED_MARK) == Some(number.as_str()));
+                if is_refused && outcomes.iter().all(|(sent, _)| *sent != number) {
+                    outcomes.push((number, Outcome::Failed("refused in an earlier attempt".to_owned())));
+                }
+            }
+            let was_sent = outcomes.len() < self.phones.numbers.len();
+            combine(outcomes, was_sent)
         })
     }
 }
 
 /// Combines the outcomes of all numbers. A message costs money, so one that may have been sent is never retried.
-fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
+/// `was_sent` tells whether another number got it in an earlier attempt.
+fn combine(outcomes: Vec<(&String, Outcome)>, was_sent: bool) -> Outcome {
     let is_single = outcomes.len() == 1;
     let (mut reasons, mut pending, mut after) = (Vec::new(), Vec::new(), None);
-    let (mut any_sent, mut any_unknown, mut missed) = (false, false, Vec::new());
+    let (mut any_sent, mut any_unknown, mut missed) = (was_sent, false, Vec::new());
     for (number, outcome) in outcomes {
         let reason = match outcome {
             Outcome::Sent(response) | Outcome::Partial { reason: response, .. } => {
@@ -166,9 +178,8 @@ fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
         reasons.push(if is_single { reason } else { format!("{number}: {reason}") });
     }
     let reason = reasons.join("; ");
-    // Only the last attempt's result is kept, so it has to include the refused numbers.
     if !pending.is_empty() {
-        pending.append(&mut missed);
+        pending.extend(missed.iter().map(|number| format!("{REFUSED_MARK}{number}")));
     }
     if any_unknown {
         Outcome::Unknown { reason, pending }
@@ -180,20 +191,5 @@ fn combine(outcomes: Vec<(&String, Outcome)>) -> Outcome {
         Outcome::Sent(reason)
     } else {
         Outcome::Partial { reason, missed }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refused_number_is_not_hidden_by_the_others() {
-        let (first, second) = ("+1".to_owned(), "+2".to_owned());
-        let beside = |other| combine(vec![(&first, other), (&second, Outcome::Failed("barred".to_owned()))]);
-        let sent = beside(Outcome::Sent("ok".to_owned()));
-        assert!(matches!(&sent, Outcome::Partial { missed, .. } if *missed == ["+2"]), "{sent:?}");
-        let retried = beside(Outcome::unsent("busy"));
-        assert!(matches!(&retried, Outcome::Retry(retry) if retry.pending == ["+1", "+2"]), "{retried:?}");
     }
 }

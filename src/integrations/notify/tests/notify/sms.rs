@@ -29,6 +29,19 @@ async fn only_numbers_that_lack_the_message_are_retried() {
 }
 
 #[tokio::test]
+async fn a_refused_number_is_reported_but_not_tried_again() {
+    let statuses =
+        Mutex::new(["200 OK", "400 Bad Request", "408 Request Timeout", "400 Bad Request"].into_iter());
+    let recorder =
+        Recorder::start(None, move |_| (statuses.lock().unwrap().next().unwrap(), String::new())).await;
+    let transport = transport(&Settings::default(), &gateway(&recorder, "+49111, +49222, +49333"));
+    let pending = retry(transport.send(&disk_full(), &[]).await).pending;
+    let last = transport.send(&disk_full(), &pending).await;
+    assert!(matches!(&last, Outcome::Partial { missed, .. } if *missed == ["+49333", "+49222"]), "{last:?}");
+    assert_eq!(recorder.requests().len(), 4);
+}
+
+#[tokio::test]
 async fn errors_inside_a_200_response_are_detected() {
     let attempt = async |body: &'static str, expect: &str| {
         let recorder = Recorder::responding("200 OK", body).await;
