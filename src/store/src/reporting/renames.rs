@@ -31,6 +31,7 @@ pub(super) const ENTITY: Entity = Entity {
 
 async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxAbort> {
     let Cascade::Renamed(renames) = change else { return Ok(()) };
+    super::status_pages::hide_secrets(c, &renames.all).await?;
     let view = CommandScope::current().view;
     let resolver = SourceResolver::read(c, &view).await?;
     let tree = sqlx::query_as(GROUP_TREE).fetch_all(&mut *c).await?;

@@ -8,6 +8,7 @@ mod components;
 mod updates;
 
 pub use commands::{DeleteStatusPage, MAX_LOGO_BYTES, SaveStatusPage, SetLogo};
+pub(super) use components::hide_secrets;
 pub use components::{Component, MAX_COMPONENTS};
 pub use updates::{INCIDENT_STATES, IncidentUpdate, PostUpdate, RESOLVED, RetractUpdate, UPDATE_SETTINGS};
 

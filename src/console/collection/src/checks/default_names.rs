@@ -4,8 +4,7 @@
 use elpis_console_core::config::RenamedModules;
 use elpis_console_core::http::error::ApiError;
 use elpis_monitor::check::definition::{self, OMITTED_TEXT};
-use elpis_monitor::check::http::RESPONSE_TIME_SUFFIX;
-use elpis_monitor::check::secret_names::{self, numbered, split_number};
+use elpis_monitor::check::secret_names::{self, RESPONSE_TIME_SUFFIX, numbered, split_number};
 use elpis_monitor::plugin::secrets::{self, Plugin};
 use elpis_monitor::setting::may_contain_secret;
 use elpis_monitor::{Module, normalize_name};

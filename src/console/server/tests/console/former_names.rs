@@ -126,6 +126,7 @@ async fn every_section_finds_a_check_by_its_former_name() {
     let export = async || socket_request(&world.api_socket(), "GET", "/api/v1/config", "").await.1;
     let before = export().await;
     assert!(before.contains(&format!("sum({{*/{SECOND}}})")) && !before.contains("hush"), "{before}");
+    assert_eq!(world.db.rows("SELECT LOCATE('hush', components) FROM tstatus_page").await.unwrap(), ["0"]);
     // An earlier export has the default public name.
     file["status_pages"][0]["components"][1] = format!("{ONE} = a/{ONE}").into();
     apply(&world, &file).await;

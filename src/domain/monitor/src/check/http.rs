@@ -28,8 +28,6 @@ use address::Address;
 const AVAILABILITY_ID: u16 = 31;
 /// The ID of the module type that measures the response time.
 const RESPONSE_TIME_ID: u16 = 30;
-/// Follows the name of a web check in the name of the check of its response time.
-pub const RESPONSE_TIME_SUFFIX: &str = " response time";
 /// Maximum length of a generated name before its suffix, in characters. A name may have 600.
 const MAX_NAME_CHARS: usize = 580;
 
@@ -191,7 +189,7 @@ pub(super) fn companions(availability: &Module) -> Vec<Module> {
     // Any other method may change data, and must not be sent twice as often as the user asked.
     let is_read_only = matches!(check.parameter("method"), "" | "HEAD");
     if let Some(module_type) = ModuleType::from_id(RESPONSE_TIME_ID).filter(|_| is_read_only) {
-        let name = format!("{}{RESPONSE_TIME_SUFFIX}", ellipsize(&availability.name, MAX_NAME_CHARS));
+        let name = ellipsize(&availability.name, MAX_NAME_CHARS) + super::secret_names::RESPONSE_TIME_SUFFIX;
         let module = with_time_defaults(Module::with_defaults(AgentId(0), &name, module_type));
         modules.push(Module { check: Some(check.clone()), interval_s: availability.interval_s, ..module });
     }

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// Leaves room for a number within the maximum length of a name.
 const MAX_CHARS: usize = 580;
+/// Follows the name of a web check in the name of the check of its response time.
+pub const RESPONSE_TIME_SUFFIX: &str = " response time";
 
 /// Returns the name of one of several checks that differ only in a secret.
 pub fn numbered(name: &str, number: u32) -> String {

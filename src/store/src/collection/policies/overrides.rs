@@ -110,13 +110,19 @@ async fn read_overrides(
         values.retain(|name, _| item.overridden.contains(name));
         let is_editable = editable.contains(agent.group.0);
         let plugin = module.and_then(|module| module.check.as_ref()).map_or(Plugin::Unnamed, Plugin::of);
-        let (withheld, settings): (Values, Values) = values.into_iter().partition(|(name, value)| {
-            is_confidential(name, value)
+        let check = if is_editable { item.name.clone() } else { secret_names::mask(&item.name) };
+        // An override of a masked name would match no check.
+        let is_masked = check != item.name;
+        let (mut withheld, settings): (Values, Values) = values.into_iter().partition(|(name, value)| {
+            is_masked
+                || is_confidential(name, value)
                 || has_url_secret(module, name, value)
                 || (!is_editable && name == "plugin_arguments" && secrets::conceal(plugin, value) != *value)
         });
-        let check = if is_editable { item.name } else { secret_names::mask(&item.name) };
-        let is_deleted = item.state == ItemState::Deleted;
+        let is_deleted = item.state == ItemState::Deleted && !is_masked;
+        if is_masked && item.state == ItemState::Deleted {
+            withheld.insert("deleted".to_owned(), String::new());
+        }
         let changes = CheckOverride { agent: agent.name.clone(), check, settings, is_deleted };
         exported.push(ExportedOverride {
             policy: item.policy,

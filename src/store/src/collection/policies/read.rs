@@ -174,6 +174,9 @@ fn conceal_spec(catalog: &Catalog, spec: &mut PolicySpec) {
     for values in spec.templates.iter_mut().map(|one| &mut one.variables).chain(of_members) {
         conceal_variables(values, &names);
     }
+    for name in spec.members.iter_mut().flat_map(|member| &mut member.excluded) {
+        *name = secret_names::mask(name);
+    }
 }
 
 fn setting_origins(module: &Module, item: &Item, is_editable: bool) -> Vec<SettingOrigin> {

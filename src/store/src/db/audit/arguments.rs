@@ -96,9 +96,9 @@ fn may_have_arguments(kind: &str, setting: &str, text: &str) -> bool {
         ("template", "source") => {
             text.to_ascii_lowercase().contains("plugin") || text.ends_with(OMITTED_TEXT)
         }
-        // These start the values of variables.
+        // These start the values of variables, or the default name of an excluded check.
         ("policy", "templates") => text.contains(r#":{""#),
-        ("policy", "members") => text.contains(r#",{""#),
+        ("policy", "members") => [r#",{""#, "=", "plugin"].iter().any(|start| text.contains(start)),
         _ => false,
     }
 }
@@ -106,6 +106,9 @@ fn may_have_arguments(kind: &str, setting: &str, text: &str) -> bool {
 /// Masks the settings in an entry's detail, for a reader who may edit the checks in `editable`.
 pub(super) fn mask_settings(affected: &mut [AuditChange], plugins: &Plugins, editable: &Scope) {
     let mask = if editable.is_all() { secrets::mask } else { secrets::conceal };
+    // The check may have had an unknown plugin then.
+    let none = Plugins::default();
+    let plugins = if editable.is_all() { plugins } else { &none };
     for object in affected {
         let ([before, after], kind) = (plugins.of(object), object.kind.clone());
         for (setting, text, is_new) in values_of(object) {
@@ -173,6 +176,14 @@ pub(super) async fn masked_summaries(
 mod tests {
     use super::*;
     use crate::db::command::AuditAction;
+
+    #[test]
+    fn both_forms_of_members_may_have_arguments() {
+        for text in [r#"[["web",{"pin":"hush"},[]]]"#, "web (pin=hush)", "web (without plugin a hush)"] {
+            assert!(may_have_arguments("policy", "members", text), "{text}");
+        }
+        assert!(!may_have_arguments("policy", "members", "web (without Ping)"));
+    }
 
     #[test]
     fn masks_urls_arguments_and_default_names() {

@@ -12,10 +12,12 @@ use crate::monitoring::derived::names::Candidates;
 use crate::{Store, StoreError, boxed};
 use elpis_derived::{Input, Kind};
 use elpis_i18n::tr;
+use elpis_monitor::alert::Rename;
 use elpis_monitor::check::definition::OMITTED_TEXT;
 use elpis_monitor::check::secret_names;
 use elpis_monitor::{AgentId, GroupId, ModuleId, ModuleType, ValueKind, normalize_name};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use sqlx::mysql::MySqlConnection;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -28,6 +30,10 @@ const MAX_SUGGESTIONS: u32 = 25;
 const MISSING: &str = "(missing)";
 
 statements! {
+    LOCK_ALL = "SELECT id_page, components FROM tstatus_page FOR UPDATE";
+    REPLACE_ALL = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$[0]', \
+        components MEDIUMTEXT CHARACTER SET utf8mb4 PATH '$[1]')) v \
+        STRAIGHT_JOIN tstatus_page p ON p.id_page=v.id SET p.components=v.components";
     HOSTS = "SELECT a.id_agent, a.id_group, a.name, a.alias FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent a ON a.id_agent=v.id";
     MODULES = "SELECT a.id_agent, a.id_group, a.name, a.alias, m.id_agent_module, m.name \
@@ -101,7 +107,7 @@ fn default_name(name: &str) -> String {
     name.replace('=', ":").chars().take(MAX_TITLE_CHARS).collect()
 }
 
-/// Returns whether a public name is a check's former default name, which has a secret where the current one has `…`.
+/// Returns whether a public name is a check's former default name, as in an earlier export. It has a secret where the current one has `…`.
 fn shows_secret(name: &str, current: &str) -> bool {
     let is_default = ["plugin", "tcp", "udp"].iter().any(|keyword| current.starts_with(keyword));
     let start = current.split_once(OMITTED_TEXT).map(|(start, _)| start);
@@ -109,6 +115,38 @@ fn shows_secret(name: &str, current: &str) -> bool {
         && start
             .and_then(|start| name.strip_prefix(start))
             .is_some_and(|rest| !rest.starts_with(OMITTED_TEXT))
+}
+
+/// Replaces the public names that repeat the name of a check from which a secret was removed.
+pub(crate) async fn hide_secrets(c: &mut MySqlConnection, renames: &[Rename]) -> Result<(), sqlx::Error> {
+    let mut by_agent = HashMap::<AgentId, Vec<(String, String)>>::new();
+    for rename in renames.iter().filter(|rename| rename.hides_secret) {
+        by_agent
+            .entry(rename.agent.id)
+            .or_default()
+            .push((default_name(&rename.from), default_name(&rename.to)));
+    }
+    if by_agent.is_empty() {
+        return Ok(());
+    }
+    let (pages, mut changed): (Vec<(u32, String)>, _) =
+        (sqlx::query_as(LOCK_ALL).fetch_all(&mut *c).await?, Vec::new());
+    for (id, stored) in pages {
+        let before: Vec<Component> =
+            serde_json::from_str(&stored).map_err(|error| sqlx::Error::Decode(error.into()))?;
+        let mut after = before.clone();
+        for component in &mut after {
+            // The agent may follow the name, and one secret may start with another.
+            let names = by_agent.get(&component.agent).into_iter().flatten();
+            let new = names.filter_map(|(from, to)| Some((component.name.strip_prefix(from.as_str())?, to)));
+            if let Some(name) = new.min_by_key(|(rest, _)| rest.len()).map(|(rest, to)| format!("{to}{rest}"))
+            {
+                component.name = name.chars().take(MAX_TITLE_CHARS).collect();
+            }
+        }
+        changed.extend((after != before).then(|| (id, json!(after).to_string())));
+    }
+    sqlx::query(REPLACE_ALL).bind(json!(changed).to_string()).execute(c).await.map(drop)
 }
 
 /// Adds the agent to the default names that occur twice. `is_named` tells whether the user chose the name at an index.
