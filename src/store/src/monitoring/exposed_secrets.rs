@@ -1,6 +1,6 @@
 //! Tells the operator once which secrets in plugins' arguments, URLs and check names were displayed by versions before 0.5.0,
 //! and removes them from the names.
-//! The `tconfig` token `exposed_secrets_reported` records that this has been done.
+//! The `tconfig` token `exposed_secrets_reported` records that this has been done. It is 0 until their traces are erased too.
 
 pub use super::secret_traces::EraseSecretTraces;
 
@@ -31,7 +31,8 @@ const MAX_NAMES: usize = 10;
 statements! {
     IS_REPORTED = "SELECT value FROM tconfig WHERE token='exposed_secrets_reported'";
     /// Only the first of several consoles inserts a row.
-    RECORD = "INSERT IGNORE INTO tconfig (token, value) VALUES ('exposed_secrets_reported', '1')";
+    RECORD = "INSERT IGNORE INTO tconfig (token, value) VALUES ('exposed_secrets_reported', '0')";
+    FINISH = "UPDATE tconfig SET value='1' WHERE token='exposed_secrets_reported'";
     POSSIBLY_EXPOSED = concat!("SELECT ", module_columns!(), " FROM tagent_module m WHERE m.id_agent_module>? \
         AND (m.id_type_module IN (30, 31, 32, 33, 38, 70, 71, 72, 73, 74, 81) OR m.name LIKE 'plugin%' \
         OR m.name LIKE '% send %' OR m.name LIKE '%…%') AND m.delete_pending=0 \
@@ -44,12 +45,40 @@ statements! {
 
 pub(crate) const ENTITY: Entity = Entity { statements: by_role! { Console: STATEMENTS; }, ..Entity::EMPTY };
 
+/// How far the exposed secrets have been dealt with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// [`ReportExposedSecrets`] has yet to run.
+    Unreported,
+    /// Their traces may remain.
+    Reported,
+    /// Nothing is left to do, or the database never had any.
+    Erased,
+}
+
+/// Records that all [`ReportExposedSecrets::traces`] have been erased.
+#[derive(Debug)]
+pub struct FinishErasing;
+
+#[async_trait]
+impl Command for FinishErasing {
+    type Output = ();
+    const DESCRIPTION: &'static str = "removing exposed secrets from stored texts";
+
+    async fn apply(&self, c: &mut MySqlConnection, _now: i64) -> Result<Applied<()>, TxAbort> {
+        sqlx::query(FINISH).execute(c).await?;
+        Ok(Applied { output: (), affected: Vec::new() })
+    }
+}
+
 impl Store {
-    /// Returns whether [`ReportExposedSecrets`] has run, or the database never needed it.
+    /// Returns how far the exposed secrets have been dealt with.
     #[boxed]
-    pub async fn are_exposed_secrets_reported(&self) -> Result<bool, StoreError> {
+    pub async fn exposed_secrets_stage(&self) -> Result<Stage, StoreError> {
         read!(self, "reading whether exposed secrets were reported", |c| {
-            Ok(sqlx::query(IS_REPORTED).fetch_optional(&mut *c).await?.is_some())
+            let value: Option<String> = sqlx::query_scalar(IS_REPORTED).fetch_optional(&mut *c).await?;
+            Ok(value
+                .map_or(Stage::Unreported, |one| if one == "0" { Stage::Reported } else { Stage::Erased }))
         })
     }
 

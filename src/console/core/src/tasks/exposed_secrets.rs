@@ -7,14 +7,14 @@ use crate::app::App;
 use crate::auth::SystemDb;
 use crate::http::error::ApiError;
 use elpis_monitor::ModuleId;
-use elpis_store::exposed_secrets::{EraseSecretTraces, ReportExposedSecrets};
+use elpis_store::exposed_secrets::{EraseSecretTraces, FinishErasing, ReportExposedSecrets, Stage};
 use elpis_tasks::Next;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 pub(super) async fn run(app: &App, db: &SystemDb) {
     let mut task = app.tasks.start("report exposed secrets", Duration::from_secs(2));
-    // These have the former names, and so are not stored.
+    // These have the former names, and so are not stored. After a restart, only the secrets are looked for.
     let mut traces = VecDeque::new();
     loop {
         task.finish_step(run_once(app, db, &mut traces).await).await;
@@ -30,7 +30,11 @@ async fn run_once(
         return Ok(Next::Interval);
     }
     // A restored backup may need the step again.
-    if !db.store.are_exposed_secrets_reported().await? {
+    let stage = db.store.exposed_secrets_stage().await?;
+    if stage == Stage::Erased && traces.is_empty() {
+        return Ok(Next::OnChange);
+    }
+    if stage == Stage::Unreported || traces.is_empty() {
         if !is_updated(&*app.node.get().await?) {
             return Ok(Next::Interval);
         }
@@ -44,10 +48,14 @@ async fn run_once(
         *traces = report.traces().collect();
         execute_as_cluster(app, db, "update secrets", &report).await?;
     }
-    let Some(some) = traces.pop_front() else { return Ok(Next::OnChange) };
-    if let Err(error) = execute_as_cluster(app, db, "update secrets", &some).await {
+    if let Some(some) = traces.pop_front()
+        && let Err(error) = execute_as_cluster(app, db, "update secrets", &some).await
+    {
         traces.push_back(some);
         return Err(error);
+    }
+    if traces.is_empty() {
+        execute_as_cluster(app, db, "update secrets", &FinishErasing).await?;
     }
     Ok(Next::After(Duration::ZERO))
 }

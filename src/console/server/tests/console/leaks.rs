@@ -162,7 +162,7 @@ async fn a_password_in_plugin_arguments_is_masked_and_reported_once_after_an_upd
 
     let (warnings, start) =
         ("SELECT event FROM tevent WHERE event LIKE 'Change the passwords%'", Instant::now());
-    while !store.are_exposed_secrets_reported().await.unwrap() {
+    while store.exposed_secrets_stage().await.unwrap() != elpis_store::exposed_secrets::Stage::Erased {
         assert!(start.elapsed() < Duration::from_secs(60), "timed out waiting for the report");
         sleep(Duration::from_millis(200)).await;
     }
@@ -433,6 +433,15 @@ async fn an_update_removes_secrets_from_stored_output_and_incidents() {
     ] {
         assert_eq!(world.db.rows(sql).await.unwrap(), [expected]);
     }
+
+    // A console that finds the work unfinished continues it, without a second warning.
+    let stage = "SELECT value FROM tconfig WHERE token='exposed_secrets_reported'";
+    crate::report_schedules::wait_for_rows(&world, stage, "1").await;
+    world.db.execute(&format!("UPDATE tagent_data_string SET data={output}")).await.unwrap();
+    world.db.execute("UPDATE tconfig SET value='0' WHERE token='exposed_secrets_reported'").await.unwrap();
+    api(&world, "POST", "/api/v1/config", json!({"version": 1, "groups": [{"name": "Last"}]})).await;
+    wait_until_erased(&world, "hush").await;
+    assert_eq!(world.db.rows(warning).await.unwrap(), ["1"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
