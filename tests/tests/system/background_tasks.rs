@@ -51,7 +51,7 @@ fn unused_features_are_not_polled_and_a_failing_task_is_a_problem() {
         ("console", "tplugin"),
         ("console", "tagent_authority"),
         ("worker", "tderived_revision"),
-        ("worker", "tmessage m FORCE INDEX"),
+        ("worker", "tmessage q FORCE INDEX"),
     ] {
         let (reads, polls) = (count_reads(&dev, service, table), count_reads(&dev, service, "taudit"));
         assert!((1..polls / 8).contains(&reads), "{reads} reads of {table} during {polls} polls");
