@@ -128,6 +128,11 @@ async fn sending_a_group_other_groups_data_warns_until_customers_are_separated()
     assert_contains(&existing, &["the rule", "the schedule", "the identity provider portal"]);
     let gaps = ok(&world, "GET", "coverage?kind=open_mapping", Value::Null).await;
     assert_contains(&gaps.to_string(), &["Mappings of portal have no group"]);
+    let mappings = world.db.rows("SELECT HEX(mappings) FROM tidentity_provider").await.unwrap().concat();
+    world.db.execute("UPDATE tidentity_provider SET mappings='{}'").await.unwrap();
+    let gaps = ok(&world, "GET", "coverage?kind=open_mapping", Value::Null).await;
+    assert_contains(&gaps.to_string(), &["Mappings of portal"]);
+    world.db.execute(&format!("UPDATE tidentity_provider SET mappings=UNHEX('{mappings}')")).await.unwrap();
     let portal = "PATCH identity-providers/portal";
     let mappings = json!({ "mappings": ["noc => operator", "acme => viewer in Databases"] });
     assert_contains(&warnings(portal, mappings).await, &["the identity provider portal"]);

@@ -324,7 +324,9 @@ async fn only_editors_see_the_arguments_of_an_unknown_plugin() {
     let file = json!({
         "version": 1,
         "templates": [{"name": "Queues", "source": source}],
-        "policies": [{"name": "Mail", "templates": [{"name": "Queues", "variables": {"pin": "hush-3"}}], "agents": ["mx"]}],
+        "policies": [{"name": "Mail", "templates": [{"name": "Queues", "variables": {"pin": "hush-3"}}], "agents": [
+            {"name": "mx", "excluded": ["plugin check_nt -s hush-6"]},
+        ]}],
     });
     api(&world, "POST", "/api/v1/config", file).await;
     let policy = json!({"variables": {"pin": "hush-4"}});
@@ -366,6 +368,12 @@ async fn only_editors_see_the_arguments_of_an_unknown_plugin() {
         let added = api(&world, "POST", "/api/v1/checks", json!({"check": line, "agent": "mx"})).await;
         assert_eq!(added.to_string().contains("Viewers see"), is_warned, "{added}");
     }
+
+    // Neither a later, known plugin nor a template that cannot be read reveals them.
+    api(&world, "PATCH", &module, json!({"plugin": "check_dummy", "plugin_arguments": "0"})).await;
+    world.db.execute("UPDATE tpolicy_template SET source='[' WHERE name='Queues'").await.unwrap();
+    let paths = entries.iter().map(String::as_str).chain(["/api/v1/policies/Mail"]);
+    assert_absent(&mut viewer, "hush", &Vec::from_iter(paths)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

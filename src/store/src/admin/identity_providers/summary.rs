@@ -24,13 +24,14 @@ pub struct ProviderState {
 
 impl Store {
     /// Returns the names of the enabled providers that give a role in all groups although customers are separated.
+    /// Mappings that cannot be read may do so too.
     pub(crate) async fn open_providers(&self) -> Result<Vec<String>, StoreError> {
         let rows: Vec<(String, String)> = read!(self, "reading the mappings of identity providers", |c| {
             Ok(sqlx::query_as(SEPARATED_MAPPINGS).fetch_all(&mut *c).await?)
         })?;
         let is_open = |json: &str| {
-            serde_json::from_str::<Vec<Mapping>>(json)
-                .is_ok_and(|all| all.iter().any(|one| one.group.is_none()))
+            !serde_json::from_str::<Vec<Mapping>>(json)
+                .is_ok_and(|all| all.iter().all(|one| one.group.is_some()))
         };
         Ok(rows.into_iter().filter(|(_, json)| is_open(json)).map(|(name, _)| name).collect())
     }

@@ -166,12 +166,17 @@ pub struct PolicyManaged {
 
 /// Replaces the values of a policy's variables that may become a plugin's arguments.
 fn conceal_spec(catalog: &Catalog, spec: &mut PolicySpec) {
-    let stored = spec.templates.iter().filter_map(|one| catalog.template(&one.template));
-    // Shipped templates run no plugins.
-    let templates = stored.filter(|one| one.id != 0).filter_map(|one| one.parse().ok());
-    let names: Vec<String> = templates.flat_map(|template| template.argument_variables()).collect();
+    let variables_of = |name: &str| match catalog.template(name)? {
+        // Shipped templates run no plugins.
+        stored if stored.id == 0 => Some(Vec::new()),
+        stored => stored.parse().ok().map(|template| template.argument_variables()),
+    };
+    // A template that cannot be read may use any variable.
+    let known: Option<Vec<_>> = spec.templates.iter().map(|one| variables_of(&one.template)).collect();
+    let known = known.map(|names| names.concat());
     let of_members = spec.members.iter_mut().map(|member| &mut member.variables);
     for values in spec.templates.iter_mut().map(|one| &mut one.variables).chain(of_members) {
+        let names = known.clone().unwrap_or_else(|| values.keys().cloned().collect());
         conceal_variables(values, &names);
     }
     for name in spec.members.iter_mut().flat_map(|member| &mut member.excluded) {
