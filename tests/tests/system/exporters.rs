@@ -135,7 +135,7 @@ fn a_condition_recovers_when_it_is_no_longer_met_but_not_when_its_series_vanish(
     wait("C: Sum", "3|5.00000|No longer reported");
     wait("C: b", "4||Removed");
     let shown = dev.run(&["problem", "show", "host/C: Sum"]);
-    assert!(shown.contains("Now unknown: No longer reported"), "{shown}");
+    assert!(shown.lines().last().unwrap().starts_with("Now unknown: No longer reported"), "{shown}");
 }
 
 #[test]

@@ -126,12 +126,9 @@ pub(crate) fn detail_lines(detail: &ProblemDetail) -> Vec<String> {
         format!("{title}: {status}, {state} {}", format_span(problem.duration)),
         format!("Cause: {}", problem.cause),
         format!("Record: {}", problem.record),
-    ];
-    lines.extend(changed.zip(current_cause.as_ref()).map(|(status, cause)| format!("Now {status}: {cause}")));
-    lines.extend([
         String::new(),
         format!("What else changed ({} compared)", count_of(changes.compared, "module")),
-    ]);
+    ];
     let heading_end = lines.len();
     lines.extend(changes.warnings.iter().map(|warning| format!("  {warning}")));
     lines.extend(changes.deviations.iter().map(|one| format!("  {}: {}", one.module, one.summary)));
@@ -142,6 +139,8 @@ pub(crate) fn detail_lines(detail: &ProblemDetail) -> Vec<String> {
     }
     lines.extend([String::new(), "Timeline".to_owned()]);
     lines.extend(timeline.iter().map(step));
+    // This comes last, so that the lines of earlier releases keep their places.
+    lines.extend(changed.zip(current_cause.as_ref()).map(|(status, cause)| format!("Now {status}: {cause}")));
     lines.iter().map(|line| output::sanitize(&plain(line))).collect()
 }
 
