@@ -305,6 +305,16 @@ fn a_count_with_many_groups_has_only_those_with_a_recent_match() {
 }
 
 #[test]
+fn a_short_lived_count_is_0_after_its_last_match() {
+    let rules = parse_rules("count by (a) (up == 1) short-lived").unwrap();
+    let first = apply("up{a=\"x\"} 1\nup{a=\"y\"} 0\n", &rules, None, 0.0).unwrap();
+    let next = apply("up{a=\"x\"} 0\nup{a=\"y\"} 0\n", &rules, Some((&first.counters, 10.0)), 0.0).unwrap();
+    let values = |scrape: &Scrape| Vec::from_iter(scrape.series.iter().map(|one| one.value));
+    assert_eq!([values(&first), values(&next)], [[Some(1.0)], [Some(0.0)]]);
+    assert!(next.unmet.is_empty());
+}
+
+#[test]
 fn an_error_text_is_not_an_unselected_metric() {
     let rules = parse_rules("depth").unwrap();
     let error = apply("Service unavailable\n", &rules, None, 0.0).err().unwrap();

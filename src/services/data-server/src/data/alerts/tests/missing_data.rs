@@ -54,6 +54,19 @@ fn only_a_warning_about_missing_data_fires_its_rule() {
 }
 
 #[test]
+fn an_unmet_series_closes_an_alert_on_an_aggregate_with_a_reason() {
+    let mut world = world();
+    world.sample(0, 95);
+    assert_eq!(run(&mut world, 2), ["critical fired 1 -"]);
+    world.db.alerting.rules[0].template.condition = Condition::parse("sum of today above 10").unwrap();
+    world.db.alerting.revision += 1;
+    assert!(run(&mut world, 2).is_empty());
+    let normal = Observation::Value { value: 5.0, default_status: None, max_status: None };
+    world.observe(0, normal, &MissingData::Unmet.remark(""));
+    assert_eq!(run(&mut world, 2), ["critical recovered 1 unmet the module is no longer measured"]);
+}
+
+#[test]
 fn an_unreliable_target_is_notified_once_although_some_failures_are_confirmed() {
     let (mut world, mut notifications) = (world(), Vec::new());
     for value in [1.0, 95.0, 1.0, 95.0, 1.0] {
