@@ -16,6 +16,8 @@ const MODULES: [&str; 4] = ["module", "list", "--agent", AGENT];
 const RESTARTS: &str = "Unplanned restarts";
 const FAILOVERS: &str = "Database failovers";
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// A node that has not seen a stored result since its start waits for two minutes.
+const STORAGE_OUTAGE_TIMEOUT: Duration = Duration::from_secs(130);
 const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Sets up the default rules, with no group wait for critical and unknown modules.
@@ -381,8 +383,7 @@ fn each_node_notifies_when_the_database_rejects_writes() {
         ["n1", "n2", "n3"].iter().all(|node| healthz(&dev, node).starts_with("HTTP/1.1 503"))
     });
     assert_problems_are_unknown(&dev);
-    // A node that has not seen a stored result since its start waits for two minutes.
-    dev.wait_until("each node notifies", Duration::from_secs(130), || {
+    dev.wait_until("each node notifies", STORAGE_OUTAGE_TIMEOUT, || {
         count(&webhook, false, "cannot write to the database") == 3
     });
     dev.wait_until("the gap is longer than any failover", TIMEOUT, || {
@@ -399,7 +400,7 @@ fn each_node_notifies_when_the_database_rejects_writes() {
 }
 
 #[test]
-#[ignore = "takes a minute: make test-faults"]
+#[ignore = "takes two minutes: make test-faults"]
 fn each_node_notifies_when_a_missing_table_stops_the_alerts() {
     let dev = DevCluster::up(&[]);
     let webhook = set_up(&dev);
@@ -407,7 +408,7 @@ fn each_node_notifies_when_a_missing_table_stops_the_alerts() {
         ["n1", "n2", "n3"].iter().all(|node| has_stored_channels(&dev, node))
     });
     dev.sql("RENAME TABLE elpis.talert_action_limits TO elpis.misplaced");
-    dev.wait_until("each node notifies", LONG_TIMEOUT, || {
+    dev.wait_until("each node notifies", STORAGE_OUTAGE_TIMEOUT, || {
         count(&webhook, false, "monitoring may have stopped") == 3
     });
     for body in webhook.received() {
