@@ -81,6 +81,35 @@ fn a_machine_works_after_its_first_boot() {
     });
 }
 
+#[test]
+#[ignore = "2 minutes of emulation: make test-iso"]
+fn a_new_machine_takes_its_settings_from_cloud_init() {
+    in_sandbox(|| {
+        let (logs, key) = (LogServer::start("cloud"), SshKey::new());
+        let user_data = format!(
+            "#cloud-config\nfqdn: North.site.example\npackage_upgrade: true\nssh_authorized_keys:\n  - {}\n\
+             elpis:\n  logs: '{}'\n",
+            key.public(),
+            logs.config_value()
+        );
+        let network = "version: 1\nconfig:\n- type: physical\n  name: eth0\n  subnets:\n  \
+            - {type: static, address: 10.0.2.15, netmask: 255.255.255.0, gateway: 10.0.2.2}\n";
+        let volume = Disk::cloud_init(&[
+            ("meta-data", "instance-id: 100\n"),
+            ("user-data", &user_data),
+            ("network-config", network),
+        ]);
+        let guest = Guest::with_usb_drive(Firmware::Bios, &volume, &logs);
+        guest.wait_until("the key gives access", BOOT_TIMEOUT, || key.run(&guest, "true").is_ok());
+        assert_eq!(key.run(&guest, "hostname").unwrap(), "north\n");
+        let address = key.run(&guest, "ip -4 -oneline address show scope global").unwrap();
+        assert!(address.contains("10.0.2.15/24") && !address.contains("dynamic"), "{address}");
+        guest.wait_until("the log server learns of the ignored key", TIMEOUT, || {
+            logs.records().contains("ignoring cloud-init user-data: package_upgrade")
+        });
+    });
+}
+
 /// A factory reset must erase the journal. An existing journal is forwarded from its beginning, so leftovers
 /// would show up at the log server.
 #[test]

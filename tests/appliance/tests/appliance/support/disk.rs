@@ -1,5 +1,6 @@
 //! Disk and USB drive images for guests, which tests inspect and corrupt from the host.
 
+use crate::support::command::run;
 use crate::support::paths::image;
 use std::process::Command;
 
@@ -26,6 +27,17 @@ impl Disk {
         };
         run_mtool("mformat", &["-C", "-f", "1440", "-v", "ELPIS", "::"]);
         run_mtool("mcopy", &[&source.path().display().to_string(), "::elpis.txt"]);
+        disk
+    }
+
+    /// Creates cloud-init's NoCloud volume with these files, in the way that hypervisors do.
+    pub(crate) fn cloud_init(files: &[(&str, &str)]) -> Disk {
+        let (disk, folder) = (Disk(tempfile::NamedTempFile::new().unwrap()), tempfile::tempdir().unwrap());
+        for (name, text) in files {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let options = ["-as", "mkisofs", "-volid", "cidata", "-joliet", "-rock", "-output"];
+        run(Command::new("xorriso").args(options).args([disk.0.path(), folder.path()]));
         disk
     }
 
