@@ -202,9 +202,14 @@ impl TestDb {
     /// Locks a table against all other connections until the returned connection is dropped.
     #[boxed]
     pub async fn lock_table(&self, table: &str) -> Result<MySqlConnection, String> {
+        self.hold(&format!("LOCK TABLES {table} WRITE")).await
+    }
+
+    /// Executes SQL that takes locks, and holds them until the returned connection is dropped.
+    #[boxed]
+    pub async fn hold(&self, sql: &str) -> Result<MySqlConnection, String> {
         let mut conn = self.connection().await?;
-        let lock = AssertSqlSafe(format!("LOCK TABLES {table} WRITE"));
-        conn.execute(lock).await.map_err(|e| e.to_string())?;
+        conn.execute(AssertSqlSafe(sql)).await.map_err(|e| format!("{sql}: {e}"))?;
         Ok(conn)
     }
 

@@ -335,6 +335,25 @@ async fn streams_every_record_at_least_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_gets_the_record_that_turns_its_stream_off_even_if_that_is_chained_late() {
+    let (world, server) = (start().await, LogServer::start().await);
+    set_stream(&world, &server.settings).await;
+    // The streamer has read the settings, and waits for the handshake.
+    let (stream, _) = timeout(TIMEOUT, server.listener.accept()).await.unwrap().unwrap();
+    let links = "SELECT COUNT(*) FROM taudit_chain";
+    wait_until("the first link", async || query_number(&world.db, links).await == 1).await;
+    let lock = "BEGIN; SELECT 1 FROM cluster_fence WHERE writer='job/audit' FOR UPDATE";
+    let blocker = world.db.hold(lock).await.unwrap();
+    set_stream(&world, &[("server", String::new())]).await;
+    let mut connection = LogConnection(BufReader::new(server.acceptor.accept(stream).await.unwrap()));
+    assert_eq!(connection.next().await["sequence"], 1);
+    let early = timeout(Duration::from_millis(500), connection.0.fill_buf()).await;
+    assert!(early.is_err(), "the connection must stay open and silent: {early:?}");
+    drop(blocker);
+    assert_eq!(connection.next().await["record"]["detail"][0]["changes"][0][0], "server");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_server_change_without_a_record_raises_an_event_and_warns_the_previous_server() {
     let (world, server) = (start().await, LogServer::start().await);
     set_stream(&world, &server.settings).await;

@@ -6,14 +6,17 @@ use super::{Context, TICK, stream_change, syslog};
 use crate::job::JobError;
 use elpis_log_forwarder::Connection;
 use elpis_store::AuditStreamSettings;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Delay before reconnecting, unless a new link arrives. It doubles from [`TICK`] up to this.
 const MAX_BACKOFF: Duration = Duration::from_secs(16);
 /// Time after which an idle connection proves that the server has accepted the client.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
+/// How long a server that was replaced waits for the record of that change.
+const CHAINING_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(context: &Context, sealed_sequence: u64) -> ! {
     // Unsealed links may have been replaced since they were sent.
@@ -85,12 +88,31 @@ impl Stream<'_> {
             self.confirm(connected.elapsed() >= STABLE_AFTER);
             if has_links {
                 has_more = self.send_batch().await?;
-                // Checked after sending, so that the server learns who turned the stream off.
                 if !has_more && self.context.run.store.audit_stream_settings().await? != *settings {
-                    return Ok(());
+                    return Box::pin(self.send_last_links(tip)).await;
                 }
             }
         }
+    }
+
+    /// Tells the server who changed the settings. The record was committed with them, but may not be chained yet.
+    async fn send_last_links(&mut self, tip: &mut watch::Receiver<u64>) -> Result<(), JobError> {
+        let Context { run, settled_id, .. } = self.context;
+        let chaining = async {
+            while !run.store.unchained_audit_records(settled_id.load(Relaxed)).await?.is_empty() {
+                tip.changed().await?;
+            }
+            Ok::<_, JobError>(())
+        };
+        // A chainer that fails is reported as that, and must not keep the stream at its former server.
+        match timeout(CHAINING_TIMEOUT, chaining).await {
+            Ok(result) => result?,
+            Err(_) => {
+                tracing::warn!("the former syslog server does not get the record of the stream's change");
+            }
+        }
+        while self.send_batch().await? {}
+        Ok(())
     }
 
     fn now_ms(&self) -> u64 {
