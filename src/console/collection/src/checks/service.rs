@@ -145,7 +145,10 @@ pub(crate) async fn resolve_agent(
 pub(crate) async fn add_one(caller: &Caller, request: AddCheckRequest) -> Result<AddedCheck, ApiError> {
     let warning = elpis_monitor::setting::definition_warning(&request.check);
     let parsed = parse_and_warn(caller, vec![request]).await?;
-    let is_exposed = parsed.0.iter().any(|new| name_shows_argument(&new.module));
+    let is_exposed = parsed
+        .0
+        .iter()
+        .any(|new| new.module.module_type.runs_plugin() && name_shows_argument(&new.module.name));
     let mut added = add_parsed(caller, &parsed, "").await?;
     let exposure =
         "Viewers see the plugin's arguments in the check's name. If they contain a secret, rename the check";

@@ -211,10 +211,9 @@ pub fn conceal_definition(text: &str, plugin: Option<&str>) -> String {
     format!("{keyword} {name} {concealed} {}", arguments::join(&rest[own.len()..])).trim_end().to_owned()
 }
 
-/// Returns whether a check's name has an argument that [`conceal_arguments`] hides.
-pub fn name_shows_argument(module: &Module) -> bool {
-    let arguments = split_default(&module.name).filter(|_| module.check.is_some());
-    arguments.is_some_and(|(_, plugin, text)| {
+/// Returns whether a plugin check's name has an argument that [`conceal_arguments`] hides.
+pub fn name_shows_argument(name: &str) -> bool {
+    split_default(name).is_some_and(|(_, plugin, text)| {
         let plugin = Plugin::named(plugin);
         !matches!(plugin, Plugin::Known(_)) && secrets::conceal(plugin, text) != text
     })

@@ -16,6 +16,7 @@ pub enum GapKind {
     ChannelUnused,
     ChangedByUpdate,
     OpenMapping,
+    ArgumentInName,
     Muted,
     NoAvailabilityCheck,
     Disabled,
@@ -26,7 +27,7 @@ pub enum GapKind {
 
 impl GapKind {
     /// All kinds, in order.
-    pub const ALL: [GapKind; 12] = {
+    pub const ALL: [GapKind; 13] = {
         use GapKind::*;
         [
             LimitReached,
@@ -35,6 +36,7 @@ impl GapKind {
             ChannelUnused,
             ChangedByUpdate,
             OpenMapping,
+            ArgumentInName,
             Muted,
             NoAvailabilityCheck,
             Disabled,
@@ -53,6 +55,7 @@ impl GapKind {
             GapKind::ChannelUnused => "channel_unused",
             GapKind::ChangedByUpdate => "changed_by_update",
             GapKind::OpenMapping => "open_mapping",
+            GapKind::ArgumentInName => "argument_in_name",
             GapKind::Muted => "muted",
             GapKind::NoAvailabilityCheck => "no_availability_check",
             GapKind::Disabled => "disabled",
@@ -76,6 +79,7 @@ impl GapKind {
             GapKind::ChannelUnused => tr("Channel unused"),
             GapKind::ChangedByUpdate => tr("Changed by an update"),
             GapKind::OpenMapping => tr("Mapping without a group"),
+            GapKind::ArgumentInName => tr("Plugin argument in a name"),
             GapKind::Muted => tr("Muted for long"),
             GapKind::NoAvailabilityCheck => tr("No availability check"),
             GapKind::Disabled => tr("Disabled for long"),
@@ -120,6 +124,8 @@ pub enum Cause {
     Changed(Change),
     /// Customers are separated, but the identity providers in the detail give a role in all groups.
     OpenMapping,
+    /// A module's name has an argument of a plugin whose secrets cannot be recognized.
+    ArgumentInName,
     /// An object has been muted for long.
     Muted,
     /// An object has been disabled for long.
@@ -146,6 +152,7 @@ impl Cause {
             Cause::Unused => GapKind::ChannelUnused,
             Cause::Changed(_) => GapKind::ChangedByUpdate,
             Cause::OpenMapping => GapKind::OpenMapping,
+            Cause::ArgumentInName => GapKind::ArgumentInName,
             Cause::Muted => GapKind::Muted,
             Cause::Disabled => GapKind::Disabled,
             Cause::NoAvailabilityCheck => GapKind::NoAvailabilityCheck,
@@ -251,6 +258,9 @@ impl Gap {
             Cause::Changed(change) => changed(change).to_owned(),
             Cause::OpenMapping => {
                 tr!("Mappings of {detail} have no group, so their users view all customers; check that they match only your own staff")
+            }
+            Cause::ArgumentInName => {
+                tr("Viewers see the plugin's arguments in this name; if one is a secret, change it, and rename or delete the module").to_owned()
             }
             Cause::Muted => muted(self.object.0, name),
             Cause::Disabled => disabled(self.object.0, name),

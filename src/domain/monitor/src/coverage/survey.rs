@@ -3,6 +3,7 @@
 use super::rules::{ModuleReach, Reach, RuleMatch, match_rules};
 use super::{Cause, Gap, GapAgent, Host, Inventory, Limit, Mark, ModuleFacts, Object, ObjectType};
 use crate::alert::{Condition, Rule, Scope};
+use crate::check::plugin::name_shows_argument;
 use crate::format::natural_cmp;
 use crate::host::is_watched;
 use crate::self_monitoring::{AGENT_NAME, is_built_in};
@@ -151,6 +152,16 @@ impl Surveyor<'_> {
         }
     }
 
+    /// Viewers also see the names of what is disabled.
+    fn check_names(&mut self, agent: Subject<'_>, modules: &[ModuleFacts<'_>]) {
+        let first = self.found.gaps.len();
+        for ModuleFacts { id, names, .. } in modules.iter().filter(|module| shows_argument(module, modules)) {
+            let subject = Subject { object: (ObjectType::Module, id.0), name: names.name, ..agent };
+            self.report(subject, Cause::ArgumentInName);
+        }
+        self.found.gaps[first..].sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    }
+
     fn check_host(&mut self, host: &Host<'_>, reaches: &[ModuleReach], limits: &[&Limit]) {
         let Host { agent, modules } = host;
         let alias = if agent.alias.is_empty() { &agent.name } else { &agent.alias };
@@ -162,6 +173,7 @@ impl Surveyor<'_> {
             agent: Some(&label),
         };
         self.check_switches(subject, agent.disabled, agent.quiet);
+        self.check_names(subject, modules);
         if agent.disabled {
             return;
         }
@@ -211,6 +223,19 @@ impl Surveyor<'_> {
             self.report(subject, Cause::Silence(why));
         }
     }
+}
+
+/// Performance data is renamed with its check, so it counts only once that has been deleted.
+fn shows_argument(module: &ModuleFacts<'_>, siblings: &[ModuleFacts<'_>]) -> bool {
+    let name = module.names.name;
+    if !module.is_fed {
+        return module.module_type.runs_plugin() && name_shows_argument(name);
+    }
+    let feeds_it = |check: &ModuleFacts<'_>| {
+        check.is_check && name.strip_prefix(check.names.name).is_some_and(|label| label.starts_with(": "))
+    };
+    name.rsplit_once(": ").is_some_and(|(check, _)| name_shows_argument(check))
+        && !siblings.iter().any(feeds_it)
 }
 
 fn lacks_availability_check(Host { agent, modules }: &Host<'_>) -> bool {

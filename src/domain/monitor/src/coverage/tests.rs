@@ -205,6 +205,37 @@ fn one_gap_has_all_limits_of_an_agent() {
 }
 
 #[test]
+fn lists_the_names_that_show_an_unknown_plugins_arguments_even_if_disabled() {
+    for (name, module_type, is_listed) in [
+        ("plugin backup db1 hush", "remote_plugin_result", true),
+        ("plugin-text backup --login=kim", "remote_plugin_string", true),
+        ("plugin backup -H _address_", "remote_plugin_result", false),
+        ("plugin check_ssh -H db1", "remote_plugin_result", false),
+        ("Backup of db1", "remote_plugin_result", false),
+        ("plugins that are outdated", "generic_data", false),
+    ] {
+        for is_disabled in [false, true] {
+            let found = ids(|all| {
+                all.hosts[0].modules.push(module(12, name, module_type));
+                all.hosts[0].agent.disabled = is_disabled;
+            });
+            assert_eq!(found, Vec::from_iter(is_listed.then_some("argument_in_name.module.12")), "{name}");
+        }
+    }
+}
+
+#[test]
+fn lists_performance_data_with_an_argument_once_its_check_is_deleted() {
+    let check = module(12, "plugin backup hush", "remote_plugin_result");
+    let [exposed, harmless] = [(13, "plugin backup hush: time"), (14, "plugin backup _address_: time")]
+        .map(|(id, name)| ModuleFacts { is_fed: true, ..module(id, name, "generic_data") });
+    let data = [exposed, harmless];
+    let with_check = ids(|all| all.hosts[0].modules.extend(data.into_iter().chain([check])));
+    assert_eq!(with_check, ["argument_in_name.module.12"]);
+    assert_eq!(ids(|all| all.hosts[0].modules.extend(data)), ["argument_in_name.module.13"]);
+}
+
+#[test]
 fn lists_missing_data_that_lasts() {
     let kinds = |module_type: &str, remark: &'static str| {
         let one = ModuleFacts { status: Status::NotInit, remark, ..module(12, "New", module_type) };
