@@ -17,6 +17,9 @@ impl Usage {
     }
 
     pub(super) fn measure(&mut self, dev: &DevCluster) {
+        // A primary has many more connections, so the figures of the two roles are compared separately.
+        let is_primary = dev.json(&["cluster", "status"])["database"]["primary"] == "n3";
+        let role = if is_primary { "the primary's node" } else { "a replica's node" };
         for line in dev.run(&["dev", "env"]).lines() {
             let Some((name, pid)) = line.strip_prefix("ELPIS_PID_").and_then(|line| line.split_once("_3="))
             else {
@@ -28,9 +31,9 @@ impl Usage {
                 .lines()
                 .find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next())
                 .unwrap();
-            self.add(format!("KiB of {name}"), 4096, memory.parse().unwrap());
+            self.add(format!("KiB of {name} on {role}"), 4096, memory.parse().unwrap());
             self.add(
-                format!("descriptors of {name}"),
+                format!("descriptors of {name} on {role}"),
                 20,
                 std::fs::read_dir(format!("{process}/fd")).unwrap().count() as u64,
             );
@@ -49,7 +52,12 @@ impl Usage {
     /// Describes what stayed higher throughout the last quarter of the run than it ever was in the first half.
     pub(super) fn growth(&self) -> Vec<String> {
         let mut growing = Vec::new();
+        let rounds = self.0.values().map(|(_, values)| values.len()).max().unwrap_or(0);
         for (name, (noise, values)) in &self.0 {
+            if values.len() * 2 < rounds {
+                println!("{name}, too briefly to level off: {values:?}");
+                continue;
+            }
             let before = values[..values.len().div_ceil(2)].iter().max().unwrap();
             let after = values[values.len() * 3 / 4..].iter().min().unwrap();
             if after > noise {
