@@ -358,9 +358,17 @@ impl Daemon {
     }
 }
 
-/// Creates an interval in which a late tick delays the following ones.
+/// Returns the latest multiple of `period` since a common start. Timers that expire at such times share their wake-ups.
+fn last_multiple(period: Duration) -> tokio::time::Instant {
+    static START: std::sync::OnceLock<tokio::time::Instant> = std::sync::OnceLock::new();
+    let now = tokio::time::Instant::now();
+    let elapsed = now.saturating_duration_since(*START.get_or_init(|| now));
+    now - Duration::from_nanos_u128(elapsed.as_nanos() % period.as_nanos())
+}
+
+/// Creates an interval that ticks now and then at each [multiple](last_multiple) of `period`, and skips missed ticks.
 fn interval(period: Duration) -> tokio::time::Interval {
-    let mut ticks = tokio::time::interval(period);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = tokio::time::interval_at(last_multiple(period), period);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     ticks
 }

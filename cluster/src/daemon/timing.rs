@@ -27,7 +27,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Measurement time required to select a timing profile. Measurements are more frequent during this period.
 const INITIAL_PERIOD_MS: i64 = 5_000;
-/// Duration of the sleeps whose overshoot is measured: during the initial period, and afterwards.
+/// Period of the sleeps whose overshoot is measured: during the initial period, and afterwards.
 const SLEEP_DURATIONS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(50)];
 /// Interval between disk sync measurements: during the initial period, and afterwards.
 const SYNC_INTERVALS_MS: [i64; 2] = [50, 10_000];
@@ -55,14 +55,14 @@ pub(super) async fn measure(daemon: Arc<Daemon>) {
     let probe = daemon.config.raft.data_dir.join(PROBE_FILE);
     loop {
         let phase = usize::from(monotonic_ms() - started >= INITIAL_PERIOD_MS);
-        let before = monotonic_ms();
+        let due = super::last_multiple(SLEEP_DURATIONS[phase]) + SLEEP_DURATIONS[phase];
         tokio::select! {
             () = daemon.stop.cancelled() => return,
-            () = tokio::time::sleep(SLEEP_DURATIONS[phase]) => {}
+            () = tokio::time::sleep_until(due) => {}
         }
         let now = monotonic_ms();
-        let expected_ms = i64::try_from(SLEEP_DURATIONS[phase].as_millis()).unwrap_or(0);
-        daemon.gauge.lock().record(now, LatencyKind::Stall, now - before - expected_ms);
+        let overshoot_ms = i64::try_from(due.elapsed().as_millis()).unwrap_or(i64::MAX);
+        daemon.gauge.lock().record(now, LatencyKind::Stall, overshoot_ms);
         if now - last_sync >= SYNC_INTERVALS_MS[phase] {
             let probe = probe.clone();
             let written = tokio::task::spawn_blocking(move || write_and_sync(&probe));
