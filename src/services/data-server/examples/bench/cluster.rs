@@ -22,13 +22,19 @@ impl Cluster<'_> {
     pub(crate) async fn up(program: &Path, nodes: u32) -> Result<Cluster<'_>> {
         let dir = tempfile::Builder::new().prefix("elpis-cost").tempdir()?;
         let cluster = Cluster { program, dir };
-        cluster.run(&["dev", "up", "--detach", "--nodes", &nodes.to_string()])?;
+        cluster.start(nodes).await?;
+        Ok(cluster)
+    }
+
+    /// Starts the nodes, and waits until all have the database.
+    pub(crate) async fn start(&self, nodes: u32) -> Result<()> {
+        self.run(&["dev", "up", "--detach", "--within", "300", "--nodes", &nodes.to_string()])?;
         let started = Instant::now();
         let is_fully_replicated = |status: &Value| {
             let acks = status["database"]["ack_set"].as_array().map_or(0, Vec::len);
             acks + 1 == nodes as usize
         };
-        while !is_fully_replicated(&cluster.status().await?) {
+        while !is_fully_replicated(&self.status().await?) {
             ensure!(
                 started.elapsed() < ACK_SET_TIMEOUT,
                 "not all replicas are in the ack set after {} s",
@@ -36,7 +42,7 @@ impl Cluster<'_> {
             );
             sleep(Duration::from_millis(200)).await;
         }
-        Ok(cluster)
+        Ok(())
     }
 
     /// Returns the main database, reached without the database proxy.

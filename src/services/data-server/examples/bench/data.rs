@@ -7,7 +7,8 @@ use crate::process::Process;
 use crate::progress::wait_for_count;
 use crate::raw_sql;
 use crate::report::Report;
-use crate::reports::{AGENTS, BenchSpool, FIRST_REPORT_AGE_S, MODULES};
+use crate::reports::{AGENTS, BenchSpool, FIRST_REPORT_AGE_S, MODULES, TEXT_PREFIX, Values};
+use crate::seed::{DAY_S, INTERVAL_S};
 use crate::setup::{REPORTED_MODULES, Setup};
 use anyhow::{Result, anyhow, ensure};
 use elpis_monitor::SettingValues;
@@ -78,6 +79,32 @@ pub(crate) async fn measure_rate(setup: Setup<'_>, files: u32) -> Result<f64> {
     bench.prepare().await?;
     let rate = bench.drain(files, MODULES, "all values changing").await?;
     bench.with_compaction(files, rate).await
+}
+
+/// Compares the rate of texts that change with every report, before and after a day of them is added.
+pub(crate) async fn run_texts(setup: Setup<'_>, files: u32, report: &mut Report) -> Result<()> {
+    let db = setup.database().await?;
+    let endpoint = db.endpoint();
+    let mut bench = Bench::open(Setup { is_aged: false, ..setup }, db, endpoint)?;
+    bench.spool.values = Values::Texts;
+    bench.prepare().await?;
+    let empty = bench.drain(files, MODULES, "texts, empty database").await?;
+    let (from, last) = (bench.spool.first_s - DAY_S, DAY_S / INTERVAL_S - 1);
+    let day = format!(
+        "SET sql_log_bin=0; INSERT INTO tagent_data_string (id_agent_module, utimestamp, data) \
+         SELECT STRAIGHT_JOIN m.id_agent_module, {from}+seq*{INTERVAL_S}, CONCAT('{TEXT_PREFIX}', seq) \
+         FROM tagent_module m FORCE INDEX (PRIMARY), seq_0_to_{last} WHERE m.name LIKE 'module %'"
+    );
+    bench.db.execute(&day).await.map_err(|e| anyhow!(e))?;
+    let aged = bench.drain(files, MODULES, "texts, aged database").await?;
+    report.rates.extend([("texts/s, empty database", empty), ("texts/s, aged database", aged)]);
+    report.add_row(
+        "data server, 20,000 changing texts, after a day",
+        "80 % of the rate with an empty database",
+        format!("{aged:.0} of {empty:.0} values/s: {:.0} %", 100.0 * aged / empty),
+        aged >= 0.8 * empty,
+    );
+    Ok(())
 }
 
 /// Counts the reports of this run, without reading the keys of an aged database.

@@ -115,7 +115,7 @@ impl Load {
     }
 }
 
-async fn send_tentacle(
+pub(crate) async fn send_tentacle(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     name: &str,
     content: &[u8],

@@ -41,6 +41,7 @@ mod setup;
 #[path = "../../tests/data_server/fake_snmp_agent.rs"]
 mod snmp;
 mod storage;
+mod sustained;
 mod tentacle;
 #[allow(dead_code)] // the remaining items are used by the system tests
 #[path = "../../../../../tests/tests/system/support/terminal.rs"]
@@ -67,6 +68,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 enum Part {
     /// Reports from the spool to committed samples, compared with raw SQL
     Data,
+    /// Texts that change with every report, with and without a day of them stored
+    Texts,
     /// Reports over Tentacle, one connection per report
     Tentacle,
     /// Reports over Tentacle with TLS
@@ -110,6 +113,9 @@ enum Part {
     /// CPU time, bytes written and memory while scraping 1,000 exporters, beside Prometheus and VictoriaMetrics. Takes
     /// over two hours, and runs only if it is named
     Fleet,
+    /// Three nodes with 2,000,000 modules that are reported every minute, before and after one is killed. Needs 12 GiB of
+    /// memory, and runs only if it is named
+    Sustained,
 }
 
 /// Measures the throughput of the servers. Exits with code 1 if a target is missed.
@@ -143,6 +149,9 @@ struct Options {
     /// Cluster sizes that the fleet part measures
     #[arg(long, value_enum, default_values = ["1", "3"])]
     nodes: Vec<fleet::Nodes>,
+    /// Agents of the sustained part, each with 20 modules
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
+    agents: u32,
     /// Also write the results to this file as JSON
     #[arg(long)]
     json: Option<PathBuf>,
@@ -160,7 +169,7 @@ impl Options {
     }
 
     fn is_selected(&self, part: Part) -> bool {
-        (self.part.is_empty() && part != Part::Fleet) || self.part.contains(&part)
+        (self.part.is_empty() && ![Part::Fleet, Part::Sustained].contains(&part)) || self.part.contains(&part)
     }
 }
 
@@ -216,6 +225,9 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     let selected = |part| options.is_selected(part);
     if selected(Part::Data) {
         data::run(setup, options.files, report).await?;
+    }
+    if selected(Part::Texts) {
+        data::run_texts(setup, options.files / 2, report).await?;
     }
     if selected(Part::Tentacle) {
         tentacle::run(program, options.seconds, report).await?;
@@ -276,6 +288,9 @@ async fn measure(options: &Options, program: &Path, report: &mut Report) -> Resu
     }
     if selected(Part::Storage) {
         storage::run(program, report).await?;
+    }
+    if selected(Part::Sustained) {
+        Box::pin(sustained::run(program, options.agents, report)).await?;
     }
     if selected(Part::Fleet) {
         for &nodes in &options.nodes {

@@ -11,8 +11,16 @@ pub(crate) const AGENTS: u32 = 1_000;
 pub(crate) const MODULES: u32 = 20;
 /// Age of the first report's timestamp. Each further report of an agent is a minute newer.
 pub(crate) const FIRST_REPORT_AGE_S: i64 = 80_000;
+pub(crate) const TEXT_PREFIX: &str = "Last run has ended, elapsed time ";
 /// Number of threads that fill the spool. Several are needed because each blocks on disk writes.
 const FILL_THREADS: u32 = 16;
+
+/// What the modules of a report measure.
+#[derive(Clone, Copy)]
+pub(crate) enum Values {
+    Numbers,
+    Texts,
+}
 
 /// A spool in the format that the Tentacle server writes.
 pub(crate) struct BenchSpool {
@@ -20,6 +28,7 @@ pub(crate) struct BenchSpool {
     /// Number of reports per agent written so far. It also determines their timestamps.
     rounds: u32,
     pub(crate) first_s: i64,
+    pub(crate) values: Values,
     /// Whether to write each spool entry to its own file.
     uses_entry_files: bool,
 }
@@ -28,7 +37,7 @@ impl BenchSpool {
     pub(crate) fn open(dir: &Path, first_s: i64) -> Result<BenchSpool> {
         let intake = Intake::open(Spool::open(dir, Limits::default())?, ME)?;
         intake.spool().set_readiness(&(0..4096).map(|shard| (shard, 1)).collect())?;
-        Ok(BenchSpool { intake, rounds: 0, first_s, uses_entry_files: false })
+        Ok(BenchSpool { intake, rounds: 0, first_s, values: Values::Numbers, uses_entry_files: false })
     }
 
     /// Writes `rounds` reports per agent, in each of which `changing` modules have a new value. Returns the
@@ -61,7 +70,7 @@ impl BenchSpool {
     fn accept(&self, agent: u32, round: u32, changing: u32) -> Result<()> {
         let name = format!("bench-{agent:04}");
         let timestamp = self.first_s + i64::from(round) * 60;
-        let xml = report_xml(&name, timestamp, round, changing);
+        let xml = typed_report_xml(self.values, &name, timestamp, round, changing);
         let shard = Shard::of_agent(&name).number();
         let now_ms = jiff::Timestamp::now().as_millisecond();
         self.intake.accept(&format!("{name}.{timestamp}.data"), xml.as_bytes(), shard, now_ms)?;
@@ -83,6 +92,14 @@ impl BenchSpool {
 
 /// Returns a report in the format that a software agent writes.
 pub(crate) fn report_xml(agent: &str, timestamp: i64, round: u32, changing: u32) -> String {
+    typed_report_xml(Values::Numbers, agent, timestamp, round, changing)
+}
+
+fn typed_report_xml(values: Values, agent: &str, timestamp: i64, round: u32, changing: u32) -> String {
+    let (module_type, prefix) = match values {
+        Values::Numbers => ("generic_data", ""),
+        Values::Texts => ("generic_data_string", TEXT_PREFIX),
+    };
     let mut text = String::with_capacity(8 << 10);
     let _ = write!(
         text,
@@ -95,9 +112,9 @@ pub(crate) fn report_xml(agent: &str, timestamp: i64, round: u32, changing: u32)
         let _ = write!(
             text,
             "<module>\n<name><![CDATA[module {module}]]></name>\n<description><![CDATA[A figure of the machine]]>\
-             </description>\n<type><![CDATA[generic_data]]></type>\n<unit><![CDATA[%]]></unit>\n\
+             </description>\n<type><![CDATA[{module_type}]]></type>\n<unit><![CDATA[%]]></unit>\n\
              <min_warning>1000000</min_warning><max_warning>2000000</max_warning>\n\
-             <data><![CDATA[{whole}.{hundredths:02}]]></data>\n</module>\n"
+             <data><![CDATA[{prefix}{whole}.{hundredths:02}]]></data>\n</module>\n"
         );
     }
     text.push_str("</agent_data>\n");

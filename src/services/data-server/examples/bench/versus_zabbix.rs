@@ -86,7 +86,7 @@ pub(crate) async fn run(options: &Options, program: &Path, report: &mut Report) 
             "agent values end to end, {MODULES} per connection, {SENDERS} concurrent senders, {}",
             setup.label()
         );
-        let target = if setup.is_aged { 10.0 } else { 2.0 };
+        let target = if setup.is_aged { 10.0 } else { 2.5 };
         add_row(report, &label, target, compare_ingest(elpis, setup, Sender::AGENTS, rounds).await?);
     }
     if options.is_selected(Part::Data) {
