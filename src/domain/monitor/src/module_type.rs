@@ -34,6 +34,37 @@ static TYPES: LazyLock<Vec<(u16, &str, &str)>> = LazyLock::new(|| {
     all
 });
 
+/// What follows from a type's name. Every value needs it several times.
+#[derive(Clone, Copy)]
+struct Traits {
+    name: &'static str,
+    kind: ValueKind,
+    is_async: bool,
+    check_type: Option<&'static CheckType>,
+}
+
+impl Traits {
+    fn new(id: u16) -> Traits {
+        let name = TYPES.iter().find(|t| t.0 == id).map_or("generic_data", |t| t.1);
+        let kind = match name {
+            "log4x" => ValueKind::Log,
+            "web_analysis" | "keep_alive" => ValueKind::Boolean,
+            _ if name.ends_with("_string") => ValueKind::Text,
+            _ if name.ends_with("_inc_abs") => ValueKind::Difference,
+            _ if name.ends_with("_inc") => ValueKind::Rate,
+            _ if name.ends_with("_proc") => ValueKind::Boolean,
+            _ => ValueKind::Numeric,
+        };
+        let has_type = |one: &&CheckType| one.variants.iter().any(|variant| variant.id == id);
+        let check_type = CHECK_TYPES.iter().copied().find(has_type);
+        Traits { name, kind, is_async: name.starts_with("async"), check_type }
+    }
+}
+
+/// The traits by ID.
+static TRAITS: LazyLock<Vec<Traits>> =
+    LazyLock::new(|| (0..=TYPES.last().map_or(0, |t| t.0)).map(Traits::new).collect());
+
 /// The types that belong to no check type.
 const OTHER_TYPES: &[(u16, &str, &str)] = &[
     (1, "generic_data", "Generic numeric"),
@@ -92,7 +123,7 @@ impl ModuleType {
 
     /// Returns the name used in agent reports.
     pub fn name(self) -> &'static str {
-        TYPES.iter().find(|t| t.0 == self.0).map_or("generic_data", |t| t.1)
+        self.traits().name
     }
 
     /// Returns the name that users see, such as `Generic numeric`.
@@ -102,22 +133,13 @@ impl ModuleType {
 
     /// Returns the kind of values, which is derived from the type's name.
     pub fn kind(self) -> ValueKind {
-        let name = self.name();
-        match name {
-            "log4x" => ValueKind::Log,
-            "web_analysis" | "keep_alive" => ValueKind::Boolean,
-            _ if name.ends_with("_string") => ValueKind::Text,
-            _ if name.ends_with("_inc_abs") => ValueKind::Difference,
-            _ if name.ends_with("_inc") => ValueKind::Rate,
-            _ if name.ends_with("_proc") => ValueKind::Boolean,
-            _ => ValueKind::Numeric,
-        }
+        self.traits().kind
     }
 
     /// Returns whether values arrive at irregular times. Such modules have no unknown detection, and every
     /// sample is stored.
     pub fn is_async(self) -> bool {
-        self.name().starts_with("async")
+        self.traits().is_async
     }
 
     /// Returns whether this is a network check type. Modules fed by a script may also have such a type: see
@@ -133,6 +155,10 @@ impl ModuleType {
 
     /// Returns the check type that measures values of this type.
     pub fn check_type(self) -> Option<&'static CheckType> {
-        CHECK_TYPES.iter().copied().find(|one| one.variants.iter().any(|variant| variant.id == self.0))
+        self.traits().check_type
+    }
+
+    fn traits(self) -> Traits {
+        TRAITS.get(usize::from(self.0)).copied().unwrap_or_else(|| Traits::new(self.0))
     }
 }

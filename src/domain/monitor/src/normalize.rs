@@ -172,7 +172,7 @@ fn multiplier(module: &Module) -> f64 {
     if module.post_process == 0.0 { 1.0 } else { module.post_process }
 }
 
-fn normalize_number(module: &Module, value: f64, base: Option<(f64, i64)>) -> Normalized {
+pub(crate) fn normalize_number(module: &Module, value: f64, base: Option<(f64, i64)>) -> Normalized {
     match post_process(module, value) {
         Ok((text, number)) => Normalized::Value { text, number: Some(number), base },
         Err(reason) => Normalized::Discarded { reason, base, alive: false },

@@ -3,7 +3,9 @@
 
 use crate::counter::{Point, PolledCounter, Verdict};
 use crate::event::{date_by_sample, status_change_event};
-use crate::normalize::{Normalized, normalize_reading, normalize_step, polled_counter, read_number};
+use crate::normalize::{
+    Normalized, normalize_number, normalize_reading, normalize_step, polled_counter, read_number,
+};
 use crate::{
     Agent, Context, Event, Module, ModuleState, Reading, Status, Value, ValueKind, cron, flip_flop, threshold,
 };
@@ -144,6 +146,24 @@ pub fn process(
     }
     let normalized = normalize_reading(module, state, reading, time);
     apply(agent, module, state, (reading, time, is_stale(state, time, ctx)), normalized, ctx)
+}
+
+/// Like [`process`] for a reading with this number, which is not formatted only to be parsed again.
+pub(crate) fn process_number(
+    (agent, module, state): (&Agent, &Module, &ModuleState),
+    (time, number): (i64, f64),
+    given_status: Option<Status>,
+    ctx: &Context<'_>,
+) -> Outcome {
+    if !number.is_finite() || module.module_type.kind() != ValueKind::Numeric {
+        return process(agent, module, state, &Reading { time, raw: number.to_string(), given_status }, ctx);
+    }
+    let reading = &Reading { time, raw: String::new(), given_status };
+    let time = sample_time(agent, module, reading, ctx);
+    out_of_order(module, state, reading, time, ctx).unwrap_or_else(|| {
+        let normalized = normalize_number(module, number, None);
+        apply(agent, module, state, (reading, time, is_stale(state, time, ctx)), normalized, ctx)
+    })
 }
 
 /// Processes a sample that Elpis has polled. Unlike in [`process`], a counter survives wraps, restarts and bad readings.

@@ -2,8 +2,8 @@
 //! measurements in its reports, and how a measurement changes a module's state.
 
 use crate::event::status_change_event;
-use crate::process::build_outcome;
-use crate::{Agent, Context, Module, ModuleState, ModuleType, Outcome, Reading, Status, process};
+use crate::process::{build_outcome, process_number};
+use crate::{Agent, Context, Module, ModuleState, ModuleType, Outcome, Status};
 use serde::{Deserialize, Serialize};
 
 /// Name of the built-in agent. It is reserved: external reports that use it are rejected.
@@ -96,12 +96,10 @@ impl Observation {
             Observation::Value { value, default_status, max_status } => {
                 let sample = |given_status| {
                     // A late sample would be stored without changing the state.
-                    let time = time.max(state.timestamp);
-                    process(
-                        agent,
-                        module,
-                        state,
-                        &Reading { time, raw: value.to_string(), given_status },
+                    process_number(
+                        (agent, module, state),
+                        (time.max(state.timestamp), value),
+                        given_status,
                         ctx,
                     )
                 };

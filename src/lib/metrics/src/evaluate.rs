@@ -124,9 +124,10 @@ impl<'a> Evaluator<'a> {
         unix_time: f64,
         work: Work<'a>,
     ) -> Evaluator<'a> {
-        let mut by_metric = HashMap::<_, Vec<_>>::new();
-        for sample in samples {
-            by_metric.entry(sample.name).or_default().push(sample);
+        let (mut by_metric, mut samples) = (HashMap::<_, Vec<_>>::new(), samples.into_iter());
+        while let Some(name) = samples.as_slice().first().map(|sample| sample.name) {
+            let count = samples.as_slice().iter().take_while(|sample| sample.name == name).count();
+            by_metric.entry(name).or_default().extend(samples.by_ref().take(count));
         }
         Evaluator {
             by_metric,

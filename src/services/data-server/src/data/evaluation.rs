@@ -43,7 +43,7 @@ pub(super) struct Evaluation {
     pub(super) drains: Vec<Drain>,
     pub(super) cache: AgentCache,
     pub(super) agent_ids: HashMap<String, AgentId>,
-    module_copies: ModuleCopies,
+    pub(super) module_copies: ModuleCopies,
     pub(super) pending_metrics: PendingMetrics,
     pub(super) alerts: Alerts,
     pub(super) batches: Batches,

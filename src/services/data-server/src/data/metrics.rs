@@ -22,6 +22,7 @@ use elpis_monitor::plugin::{METRIC_DESCRIPTION, metric_module_name};
 use elpis_monitor::{Module, ModuleId, ModuleType, Reading, normalize_name, process_polled};
 use elpis_store::LimitKind;
 pub(super) use room::limit_new_modules;
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -190,8 +191,8 @@ impl Evaluation {
         }
         let agent = self.cache.get_mut(id)?;
         let check = agent.modules.get(agent.module_index(check)?)?.settings.clone();
-        let names = agent.modules.iter().map(|cached| cached.settings.name.as_str());
-        let indexes = find_modules(names, &check.name, metrics.iter().map(FurtherValue::label));
+        let labels = metrics.iter().map(FurtherValue::label);
+        let indexes = find_modules(&agent.modules, |cached| &cached.settings.name, &check.name, labels);
         let (ctx, now_ms) = self.env.current_context();
         let mut missing = Vec::new();
         for (metric, index) in metrics.into_iter().zip(indexes) {
@@ -209,14 +210,18 @@ impl Evaluation {
                 cached.report_state.is_short_lived = series.traits.is_short_lived;
             }
             // The next value is due when the check runs again.
-            let module =
-                Module { interval_s: check.interval_s, cron: check.cron.clone(), ..cached.to_module() };
+            let mut module = Cow::Borrowed(self.module_copies.get(cached));
+            if module.interval_s != check.interval_s || !module.cron.bytes().eq(check.cron.bytes()) {
+                let copy = module.to_mut();
+                (copy.interval_s, copy.cron) = (check.interval_s, check.cron.clone());
+            }
+            let module = &*module;
             let process = |raw| {
                 let reading = Reading { time: slot.max(cached.state.timestamp), raw, given_status: None };
-                process_polled(&agent.agent, &module, &cached.state, &reading, &ctx)
+                process_polled(&agent.agent, module, &cached.state, &reading, &ctx)
             };
             let (confirmed, outcome) = match metric {
-                FurtherValue::Plugin(metric) => process(in_module_unit(&module, metric.value, &metric.unit)),
+                FurtherValue::Plugin(metric) => process(in_module_unit(module, metric.value, &metric.unit)),
                 FurtherValue::Push(_, raw) => process(raw),
                 FurtherValue::Series(Series { value: Some(value), traits, .. }) => {
                     let has_open_alert = agent.alerts.open_since(cached.id).is_some();
@@ -226,7 +231,7 @@ impl Evaluation {
                         has_lazy_members: traits.has_lazy_members,
                         has_open_alert,
                     };
-                    let subject = (&agent.agent, &module, &cached.state);
+                    let subject = (&agent.agent, module, &cached.state);
                     let outcome = match traits.is_unmet {
                         true => record_unmet_series(presence, subject, slot, &ctx),
                         false => Some(record_series(presence, subject, slot, &ctx)),
@@ -248,7 +253,7 @@ impl Evaluation {
                 bridge_skipped_runs(&mut cached.state, check.interval_s, stretched_s, unknown_interval);
                 let batch = &mut self.batches.open.builder;
                 for outcome in confirmed.into_iter().chain([outcome]) {
-                    self.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
+                    self.alerts.apply_outcome(agent, (index, module), outcome, (&ctx, now_ms), batch);
                 }
                 batch.record_derived_samples(id);
             }
@@ -257,21 +262,33 @@ impl Evaluation {
     }
 }
 
-/// Returns the index of each label's module among the `names`. They ignore case, but nearly all match exactly, which is far
-/// cheaper to find.
-fn find_modules<'a>(
-    names: impl ExactSizeIterator<Item = &'a str> + Clone,
+/// Returns the index of each label's module. Names ignore case, but nearly all match exactly, and most in the order in which
+/// their modules were created. Both are far cheaper to find.
+fn find_modules<'a, M>(
+    modules: &'a [M],
+    name_of: impl Fn(&'a M) -> &'a str,
     check: &str,
     labels: impl Iterator<Item = &'a str>,
 ) -> Vec<Option<usize>> {
     let prefix = metric_module_name(check, "");
-    let mut exact = HashMap::with_capacity(names.len());
-    exact.extend(
-        names.clone().zip(0..).filter_map(|(name, index)| Some((name.strip_prefix(&prefix)?, index))),
-    );
-    let normalized = LazyCell::new(|| names.map(normalize_name).zip(0..).collect::<HashMap<_, usize>>());
+    let (names, label_of) =
+        (|| modules.iter().map(&name_of), |module: &'a M| name_of(module).strip_prefix(&prefix));
+    let exact = LazyCell::new(|| {
+        let labels = modules.iter().zip(0..).filter_map(|(module, index)| Some((label_of(module)?, index)));
+        labels.collect::<foldhash::HashMap<_, usize>>()
+    });
+    let normalized = LazyCell::new(|| names().map(normalize_name).zip(0..).collect::<HashMap<_, usize>>());
     let find_normalized = |label| normalized.get(&normalize_name(&metric_module_name(check, label))).copied();
-    labels.map(|label| exact.get(label).copied().or_else(|| find_normalized(label))).collect()
+    let mut next = modules.iter().position(|module| label_of(module).is_some()).unwrap_or(0);
+    let find = |label| {
+        let index = match modules.get(next).and_then(label_of) == Some(label) {
+            true => next,
+            false => exact.get(label).copied().or_else(|| find_normalized(label))?,
+        };
+        next = index + 1;
+        Some(index)
+    };
+    labels.map(find).collect()
 }
 
 #[cfg(test)]
@@ -281,7 +298,7 @@ mod tests {
     #[test]
     fn a_label_finds_its_module_in_any_case() {
         let names = ["Web", "Web: time", "WEB: Size", "Mail: queue"];
-        let found = find_modules(names.into_iter(), "Web", ["time", "size", "TIME", "queue"].into_iter());
+        let found = find_modules(&names, |name| name, "Web", ["time", "size", "TIME", "queue"].into_iter());
         assert_eq!(found, [Some(1), Some(2), Some(1), None]);
     }
 }
