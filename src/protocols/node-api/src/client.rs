@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::http::{SERVICE_TIMEOUT, open_stream, request_with_timeout};
+use crate::http::{KeptConnection, SERVICE_TIMEOUT, open_stream, request_with_timeout};
 use crate::types::{
     BackupRequest, BackupState, ClusterMap, EventReport, Frame, Hello, Released, Traffic, TrafficAck,
     VERSION, Welcome,
@@ -407,7 +407,7 @@ fn handle_line(
 }
 
 async fn heartbeat_loop(shared: Arc<Shared>) {
-    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
+    let (mut ticks, mut connection) = (tokio::time::interval(HEARTBEAT_INTERVAL), KeptConnection::default());
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -419,16 +419,9 @@ async fn heartbeat_loop(shared: Arc<Shared>) {
             status::set("hung: the main loop has stalled".to_owned());
             continue;
         };
-        let sent = request_with_timeout::<Value>(
-            &shared.socket,
-            Method::POST,
-            "/v1/heartbeat",
-            Some(&heartbeat),
-            SERVICE_TIMEOUT,
-        )
-        .await;
+        let sent = connection.post(&shared.socket, "/v1/heartbeat", &heartbeat).await;
         status::set(match sent {
-            Ok(_) => shared.status_text(&heartbeat.health_error),
+            Ok(()) => shared.status_text(&heartbeat.health_error),
             Err(_) => status::WAITING_FOR_DAEMON.to_owned(),
         });
         if let Err(error) = sent {

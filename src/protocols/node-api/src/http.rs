@@ -137,6 +137,33 @@ pub(crate) async fn request_with_timeout<A: DeserializeOwned>(
     }
 }
 
+/// A connection for requests that recur, because connecting costs both processes more than such a request.
+#[derive(Default)]
+pub(crate) struct KeptConnection(Option<http1::SendRequest<Full<Bytes>>>);
+
+impl KeptConnection {
+    /// Sends a service's request, and ignores the body of the response. After a failure, the next one connects again.
+    pub(crate) async fn post(
+        &mut self,
+        socket: &Path,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<(), NodeApiError> {
+        let work = async {
+            let mut sender = match self.0.take().filter(http1::SendRequest::is_ready) {
+                Some(sender) => sender,
+                None => connect(socket).await?,
+            };
+            read_all(send_on(&mut sender, Method::POST, path, json_body(body)?).await?).await?;
+            self.0 = Some(sender);
+            Ok(())
+        };
+        timeout(SERVICE_TIMEOUT, work).await.unwrap_or_else(|_| {
+            Err(NodeApiError::Timeout { what: format!("POST {path}"), seconds: SERVICE_TIMEOUT.as_secs() })
+        })
+    }
+}
+
 /// Opens a streaming response, such as the stream of lease updates. An error response is read and returned as
 /// an error.
 pub(crate) async fn open_stream(socket: &Path, path: &str) -> Result<Response<Incoming>, NodeApiError> {
@@ -154,11 +181,11 @@ async fn send(
     path: &str,
     body: Option<&(impl Serialize + Sync)>,
 ) -> Result<Response<Incoming>, NodeApiError> {
-    let bytes = match body {
-        Some(body) => serde_json::to_vec(body).map_err(|e| NodeApiError::Malformed(e.to_string()))?,
-        None => Vec::new(),
-    };
-    send_body(socket, method, path, Full::new(Bytes::from(bytes))).await
+    send_body(socket, method, path, body.map(json_body).transpose()?.unwrap_or_default()).await
+}
+
+fn json_body(body: &impl Serialize) -> Result<Full<Bytes>, NodeApiError> {
+    serde_json::to_vec(body).map(Full::from).map_err(|e| NodeApiError::Malformed(e.to_string()))
 }
 
 async fn send_body<B>(
@@ -171,16 +198,33 @@ where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
+    send_on(&mut connect(socket).await?, method, path, body).await
+}
+
+async fn connect<B>(socket: &Path) -> Result<http1::SendRequest<B>, NodeApiError>
+where
+    B: Body<Data = Bytes> + Send + Unpin + 'static,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
     let stream = UnixStream::connect(socket)
         .await
         .map_err(|source| NodeApiError::Connect { path: socket.to_path_buf(), source })?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(interrupted)?;
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(interrupted)?;
     // The task ends when the sender and the response are dropped.
     tokio::spawn(async move {
         if let Err(e) = connection.await {
             tracing::debug!(error = %e, "connection to the node daemon closed");
         }
     });
+    Ok(sender)
+}
+
+async fn send_on<B: Body + 'static>(
+    sender: &mut http1::SendRequest<B>,
+    method: Method,
+    path: &str,
+    body: B,
+) -> Result<Response<Incoming>, NodeApiError> {
     let request = Request::builder()
         .method(method)
         .uri(path)
