@@ -17,7 +17,7 @@ impl Usage {
     }
 
     pub(super) fn measure(&mut self, dev: &DevCluster) {
-        // A primary has many more connections, so the figures of the two roles are compared separately.
+        // A primary has many more connections, so the two roles are compared separately.
         let is_primary = dev.json(&["cluster", "status"])["database"]["primary"] == "n3";
         let role = if is_primary { "the primary's node" } else { "a replica's node" };
         for line in dev.run(&["dev", "env"]).lines() {
@@ -52,12 +52,7 @@ impl Usage {
     /// Describes what stayed higher throughout the last quarter of the run than it ever was in the first half.
     pub(super) fn growth(&self) -> Vec<String> {
         let mut growing = Vec::new();
-        let rounds = self.0.values().map(|(_, values)| values.len()).max().unwrap_or(0);
         for (name, (noise, values)) in &self.0 {
-            if values.len() * 2 < rounds {
-                println!("{name}, too briefly to level off: {values:?}");
-                continue;
-            }
             let before = values[..values.len().div_ceil(2)].iter().max().unwrap();
             let after = values[values.len() * 3 / 4..].iter().min().unwrap();
             if after > noise {
