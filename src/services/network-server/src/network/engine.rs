@@ -31,8 +31,14 @@ const MAX_DISCARDED_RUNS: u8 = 2;
 /// Maximum number of uncommitted results. No checks are started while the backlog is this large.
 const MAX_BACKLOG: usize = 50_000;
 /// Results are delivered at this interval, or as soon as `DELIVERY_THRESHOLD` of them are queued.
-const DELIVERY_INTERVAL: Duration = Duration::from_millis(10);
+const DELIVERY_INTERVAL: Duration = Duration::from_millis(100);
 const DELIVERY_THRESHOLD: usize = 500;
+/// Takes the place of `DELIVERY_INTERVAL` and `MAX_SLEEP` during a handover or a shutdown.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(10);
+/// Checks start in groups of about this many, because waking the threads costs more than a simple check.
+const CHECKS_PER_GROUP: u32 = 8;
+/// Maximum time for which a check waits for its group.
+const MAX_GROUP_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time that the loop sleeps.
 const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// The loop is considered hung if it does not complete an iteration within this time.
@@ -67,7 +73,9 @@ pub(super) struct Engine {
     /// may request them again.
     forced: HashSet<ModuleId>,
     handovers: Handovers,
-    next_delivery: Instant,
+    /// The loop does not wake up for a due check before this time.
+    next_group: Instant,
+    last_delivery: Instant,
     next_tick: Instant,
     next_plugin_server_ping: Instant,
     phase: Phase,
@@ -103,7 +111,8 @@ impl Engine {
             scheduler: Scheduler::default(),
             forced: HashSet::new(),
             handovers: Handovers::default(),
-            next_delivery: now,
+            next_group: now,
+            last_delivery: now,
             next_tick: now,
             next_plugin_server_ping: now,
             phase: Phase::Running,
@@ -177,15 +186,23 @@ impl Engine {
         {
             let wait_ms = u64::try_from(index - self.link.cluster_now_ms()).unwrap_or(0);
             let min_wait_ms = if self.tasks.is_runtime_busy() { UNSTARTED_POLL_MS } else { 0 };
-            until = until.min(now + Duration::from_millis(wait_ms.max(min_wait_ms)));
+            until = until.min(self.next_group.max(now + Duration::from_millis(wait_ms.max(min_wait_ms))));
         }
         if self.connections.queued() > 0 {
-            until = until.min(self.next_delivery);
+            until = until.min(self.next_delivery());
         }
-        if self.handovers.has_recalls() || self.phase != Phase::Running {
-            until = until.min(now + DELIVERY_INTERVAL);
+        if self.is_handing_over() {
+            until = until.min(now + HANDOVER_INTERVAL);
         }
         until
+    }
+
+    fn is_handing_over(&self) -> bool {
+        self.handovers.has_recalls() || self.phase != Phase::Running
+    }
+
+    fn next_delivery(&self) -> Instant {
+        self.last_delivery + if self.is_handing_over() { HANDOVER_INTERVAL } else { DELIVERY_INTERVAL }
     }
 
     fn has_lease(&self) -> bool {
@@ -334,6 +351,9 @@ impl Engine {
         let are_checks_waiting =
             self.scheduler.next_due_ms().is_some_and(|due| due <= self.link.cluster_now_ms());
         self.overload.record_dispatch(are_checks_waiting, Instant::now());
+        if !started.is_empty() && !are_checks_waiting {
+            self.next_group = Instant::now() + group_delay(self.scheduler.due_per_s());
+        }
         self.tasks.start(started, &self.results_tx);
     }
 
@@ -366,9 +386,13 @@ impl Engine {
 
     fn deliver(&mut self) {
         let now = Instant::now();
-        if now >= self.next_delivery || self.connections.queued() >= DELIVERY_THRESHOLD {
+        let queued = self.connections.queued();
+        if now >= self.next_delivery() || queued >= DELIVERY_THRESHOLD {
             self.connections.send();
-            self.next_delivery = now + DELIVERY_INTERVAL;
+            // A result that follows a pause is delivered at once.
+            if queued > 0 {
+                self.last_delivery = now;
+            }
         }
     }
 
@@ -417,6 +441,11 @@ impl Engine {
     }
 }
 
+/// Returns the time in which a group of checks becomes due. A higher rate shortens it, so that no bursts are sent.
+fn group_delay(due_per_s: u32) -> Duration {
+    (Duration::from_secs(CHECKS_PER_GROUP.into()) / due_per_s.max(1)).min(MAX_GROUP_DELAY)
+}
+
 /// Returns the note shown on the module's page for a check that produced a value. Adds a warning if the check
 /// took longer than its interval.
 fn result_note(note: String, elapsed_s: u64, interval_s: u64) -> String {
@@ -432,6 +461,14 @@ fn result_note(note: String, elapsed_s: u64, interval_s: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groups_stay_small_and_punctual_at_any_rate() {
+        assert_eq!(
+            [0, 100, 400, 80_000].map(|rate| group_delay(rate).as_micros()),
+            [50_000, 50_000, 20_000, 100]
+        );
+    }
 
     #[test]
     fn notes_check_that_exceeds_its_interval() {
