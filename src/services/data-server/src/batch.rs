@@ -99,6 +99,11 @@ impl BatchBuilder {
         self.events.len() + self.problems.len() + self.alerts.states.len() + self.alerts.notifications.len()
     }
 
+    /// Returns whether a status changes, or there is an event, a problem or an alert to write.
+    pub fn has_status_changes(&self) -> bool {
+        self.alert_row_count() > 0 || !self.counts.is_empty()
+    }
+
     /// Adds the outcome of a sample or a timer check, and returns the module's new state.
     pub fn add_outcome(&mut self, agent: &Agent, module: &Module, outcome: Outcome) -> ModuleState {
         let Outcome { state, sample, row, increment_changed, events, status_change: changed, .. } = outcome;

@@ -44,6 +44,7 @@ mod resolve;
 mod scanner;
 mod sources;
 mod spool_reader;
+mod spool_watch;
 mod subscriptions;
 mod trap_alerts;
 mod writer;
@@ -78,7 +79,7 @@ const LANES: u16 = 2;
 /// Capacity of each lane's queue of messages from sources.
 const SOURCE_QUEUE_CAPACITY: usize = 16;
 /// Interval between checks of the session and of the lanes' progress.
-const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(200);
 /// A lane whose loop makes no progress for this long is considered hung.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that a new session waits for the crash records of other nodes.
@@ -241,7 +242,7 @@ impl Server {
         progress.set_accepts_shards(true);
         let mut ticks = interval(SUPERVISION_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut shutdown_deadline = None;
+        let (mut maps, mut shutdown_deadline) = (context.link.map(), None);
         loop {
             tokio::select! {
                 () = context.link.superseded() => return SessionEnd::Exit(ExitReason::Superseded),
@@ -251,6 +252,8 @@ impl Server {
                     Some(Ok(Err(_)) | Err(_)) => return SessionEnd::Restart,
                     Some(Ok(Ok(()))) => {}
                 },
+                // A new session or database comes with a new map.
+                Ok(()) = maps.changed() => {}
                 () = stop.cancelled(), if shutdown_deadline.is_none() => {
                     shutdown_deadline = Some(Instant::now() + SHUTDOWN_TIMEOUT);
                     stopping.cancel();

@@ -240,6 +240,8 @@ impl Checks {
             skipped_s > 0 && cached.state.status != Status::Unknown && was_covered() == Some(true);
         let stretched_s = if is_stretched { skipped_s } else { 0 };
         lag::bridge_skipped_runs(&mut cached.state, interval_s, stretched_s, ctx.settings.unknown_interval);
+        let is_first_here = cached.state.last_slot <= agent.owned_since;
+        eval.batches.open.limit_delay_for_check(interval_s, result.forced || is_first_here);
         let batch = &mut eval.batches.open.builder;
         let now_ms = eval.env.now_ms();
         if is_paused {

@@ -293,6 +293,8 @@ impl Checks {
         }
         if self.process_result(eval, check, &node, now) {
             eval.batches.open.receipts.extend(receipt);
+            // A source may have only so many readings retained.
+            eval.batches.open.commit_soon();
         } else if let Some(receipt) = receipt {
             receipt.redirect();
         }

@@ -204,6 +204,9 @@ impl Evaluation {
         if let Some(requests) = self.alerts.aggregates.next_read(batches, now_ms) {
             loader.load_aggregates(requests, now_ms.div_euclid(1000), elpis_store::zone(&self.env.settings));
         }
+        if self.alerts.aggregates.is_waiting_for(self.batches.open_number()) {
+            self.batches.open.commit_soon();
+        }
     }
 }
 

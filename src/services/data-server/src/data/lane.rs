@@ -4,7 +4,7 @@
 use super::checks::Checks;
 use super::environment::{Environment, LaneError};
 use super::evaluation::Evaluation;
-use super::open_batch::{BATCH_SIZE, SpoolCompletion};
+use super::open_batch::{FULL_BATCH_REPORTS, SpoolCompletion};
 use super::ownership::Ownership;
 use super::reports::Reports;
 use super::sources::{Receipt, SourceMessage};
@@ -70,7 +70,7 @@ impl Lane {
             let until = self.next_wakeup();
             let Lane { ownership, checks, reports, eval, .. } = &mut self;
             let queued = reports.waiting.len() + reports.creates.reports();
-            let is_free = checks.delivery.is_none() && queued < BATCH_SIZE;
+            let is_free = checks.delivery.is_none() && queued < FULL_BATCH_REPORTS;
             let accepts_messages = is_free && eval.batches.open.has_room() && !eval.env.is_stopping();
             tokio::select! {
                 changed = maps.changed() => {

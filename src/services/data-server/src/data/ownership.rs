@@ -56,7 +56,9 @@ impl Ownership {
 
     /// Adds newly loaded shards to the scanner, if it is idle.
     pub(super) fn scan_new_shards(&mut self, eval: &Evaluation, reader: &mut SpoolReader) {
-        if let (true, Some(scanner)) = (self.has_new_shards, reader.scanner()) {
+        if self.has_new_shards
+            && let Some(scanner) = reader.scanner()
+        {
             self.has_new_shards = false;
             eval.shards.active().for_each(|(shard, epoch)| scanner.add_shard(shard, epoch));
         }

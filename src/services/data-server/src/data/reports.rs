@@ -159,6 +159,7 @@ impl Reports {
         while self.process_until_yield(eval, deadline) {
             tokio::task::yield_now().await;
             if Instant::now() >= deadline {
+                eval.batches.open.is_urgent |= !eval.batches.open.is_empty();
                 break;
             }
         }
@@ -223,11 +224,12 @@ impl Reports {
     }
 
     /// Returns when the next deferred report is due. Deferred reports resume one at a time, and only while
-    /// the open batch is not full.
+    /// the open batch is neither full nor urgent.
     pub(super) fn next_deferred_at(&self, eval: &Evaluation, now: Instant) -> Option<Instant> {
         let due = self.deferred.due_at(now)?;
         let has_resumed_report = self.waiting.iter().any(|parsed| parsed.permit.is_some());
-        (!has_resumed_report && !eval.batches.open.is_full() && !eval.env.is_stopping()).then_some(due)
+        let is_batch_closing = eval.batches.open.is_full() || eval.batches.open.is_urgent;
+        (!has_resumed_report && !is_batch_closing && !eval.env.is_stopping()).then_some(due)
     }
 
     /// Moves the next deferred report to the back of the queue, if one is due.
@@ -469,6 +471,7 @@ impl Reports {
         let now = Instant::now();
         self.deferred.record_duration(&parsed, now - self.started.unwrap_or(now), now);
         if parsed.advance() {
+            eval.batches.open.is_urgent |= !eval.batches.open.is_empty();
             return self.deferred.push(parsed);
         }
         for next in self.deferred.release_behind(&parsed, now).into_iter().rev() {
@@ -550,8 +553,13 @@ impl Reports {
 
     /// Acknowledges the report to its sender once the open batch is committed.
     pub(super) fn acknowledge(&mut self, eval: &mut Evaluation, origin: Origin) -> ReportOutcome {
+        if !matches!(origin, Origin::Spool(..)) {
+            eval.batches.open.commit_soon();
+        }
         match origin {
-            Origin::Spool(entry, _) => eval.batches.open.completions.push(SpoolCompletion::Done(entry)),
+            Origin::Spool(entry, _) => {
+                eval.batches.open.add_completion(SpoolCompletion::Done(entry), Instant::now())
+            }
             Origin::Source(receipt) => eval.batches.open.receipts.push(receipt),
             Origin::Held { id, agent, .. } => self.admission.delete_held(eval, id, agent),
         }
@@ -622,7 +630,9 @@ impl Reports {
         let reason = serde_json::json!({
             "version": 1, "file": name, "received_ms": received_ms, "error": why, "line": line, "agent": agent,
         });
-        eval.batches.open.completions.push(SpoolCompletion::Rejected(entry, reason.to_string()));
+        eval.batches
+            .open
+            .add_completion(SpoolCompletion::Rejected(entry, reason.to_string()), Instant::now());
         ReportOutcome::Done
     }
 

@@ -241,6 +241,12 @@ impl Scanner {
         self.listed > 0
     }
 
+    /// Returns whether nothing but a new entry can give the scanner work.
+    pub(super) fn is_idle(&self) -> bool {
+        let has_listing = self.is_list_due || self.needs_full_list || self.journal_error.is_some();
+        !has_listing && self.occupied.is_empty() && self.unready.is_empty()
+    }
+
     fn occupied_queues(&self) -> impl Iterator<Item = (&u16, &ShardQueue)> {
         self.occupied.iter().filter_map(|shard| self.queues.get_key_value(shard))
     }

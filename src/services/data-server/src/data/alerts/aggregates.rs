@@ -76,6 +76,11 @@ impl AggregateQueue {
         has_loss && !self.with_loss.contains(&key) && self.may_report(now_ms) && self.with_loss.insert(key)
     }
 
+    /// Returns whether requests will be read as soon as the batch with this number is committed.
+    pub(in crate::data) fn is_waiting_for(&self, batch: u64) -> bool {
+        matches!(self.phase, Phase::Staged(_, required) if required == batch)
+    }
+
     /// Returns the requests to read now. `required` is the number of batches that cover all samples so far,
     /// and `committed` is the number already committed.
     pub(in crate::data) fn next_read(
