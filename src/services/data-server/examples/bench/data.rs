@@ -90,10 +90,13 @@ pub(crate) async fn run_texts(setup: Setup<'_>, files: u32, report: &mut Report)
     bench.prepare().await?;
     let empty = bench.drain(files, MODULES, "texts, empty database").await?;
     let (from, last) = (bench.spool.first_s - DAY_S, DAY_S / INTERVAL_S - 1);
+    // With the small pool, adding the day would be as slow as the rate that is to be measured.
     let day = format!(
-        "SET sql_log_bin=0; INSERT INTO tagent_data_string (id_agent_module, utimestamp, data) \
+        "SET sql_log_bin=0, @pool=@@innodb_buffer_pool_size; SET GLOBAL innodb_buffer_pool_size=1024*1024*1024; \
+         INSERT INTO tagent_data_string (id_agent_module, utimestamp, data) \
          SELECT STRAIGHT_JOIN m.id_agent_module, {from}+seq*{INTERVAL_S}, CONCAT('{TEXT_PREFIX}', seq) \
-         FROM tagent_module m FORCE INDEX (PRIMARY), seq_0_to_{last} WHERE m.name LIKE 'module %'"
+         FROM tagent_module m FORCE INDEX (PRIMARY), seq_0_to_{last} WHERE m.name LIKE 'module %'; \
+         FLUSH LOCAL TABLES tagent_data_string FOR EXPORT; UNLOCK TABLES; SET GLOBAL innodb_buffer_pool_size=@pool"
     );
     bench.db.execute(&day).await.map_err(|e| anyhow!(e))?;
     let aged = bench.drain(files, MODULES, "texts, aged database").await?;
