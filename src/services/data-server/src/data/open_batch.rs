@@ -51,7 +51,7 @@ impl OpenBatch {
 
     /// Adds the action for a spool entry. The report is safe on disk, so it may wait.
     pub(super) fn add_completion(&mut self, completion: SpoolCompletion, now: Instant) {
-        self.last_report_at = Some(now).filter(|_| !self.completions.is_empty());
+        self.last_report_at = (!self.completions.is_empty()).then_some(now);
         self.completions.push(completion);
         self.limit_delay(LONG_DELAY);
     }

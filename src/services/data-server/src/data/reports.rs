@@ -558,7 +558,7 @@ impl Reports {
         }
         match origin {
             Origin::Spool(entry, _) => {
-                eval.batches.open.add_completion(SpoolCompletion::Done(entry), Instant::now())
+                eval.batches.open.add_completion(SpoolCompletion::Done(entry), Instant::now());
             }
             Origin::Source(receipt) => eval.batches.open.receipts.push(receipt),
             Origin::Held { id, agent, .. } => self.admission.delete_held(eval, id, agent),
