@@ -42,6 +42,7 @@ fn column_statements() -> Vec<String> {
     crate::db::encryption::columns::ALL
         .iter()
         .flat_map(|column| [scan::sql(column), convert::update_sql(column)])
+        .chain([scan::NEXT_MODULE.to_owned()])
         .collect()
 }
 
@@ -54,7 +55,7 @@ pub(crate) async fn all_clear_texts(store: &crate::Store) -> Result<Vec<String>,
         for column in crate::db::encryption::columns::ALL {
             let (mut cursor, mut has_more) = (scan::Cursor::default(), true);
             while has_more {
-                let page = scan::read_page(c, column, scan::Selection::All, &cursor).await?;
+                let page = scan::read_page(c, column, scan::Selection::All, &mut cursor).await?;
                 for value in &page.values {
                     let clear_text = value.decrypt(column, &keys);
                     texts.extend(clear_text.map(|(bytes, _)| String::from_utf8_lossy(&bytes).into_owned()));

@@ -36,7 +36,7 @@ async fn find_unreadable(
 ) -> Result<Vec<Place>, sqlx::Error> {
     let (mut found, mut cursor, mut has_more) = (Vec::new(), Cursor::default(), true);
     while has_more {
-        let page = scan::read_page(c, column, Selection::Encrypted, &cursor).await?;
+        let page = scan::read_page(c, column, Selection::Encrypted, &mut cursor).await?;
         for value in page.values {
             cursor.advance(&value, true);
             if value.decrypt(column, keys).is_none() {

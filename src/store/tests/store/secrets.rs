@@ -337,6 +337,29 @@ async fn conversion_passes_pages_of_unreadable_and_large_values() {
 }
 
 #[tokio::test]
+async fn conversion_finds_credentials_at_any_module_id() {
+    let f = Fixture::encrypted().await;
+    let ids = [99_999_u32, 100_000, 250_000, 400_000, 700_000, 3_000_000];
+    for (id, community) in ids.into_iter().zip(["hush", "hush", "", "hush", "", "hush"]) {
+        f.db.execute(&format!("ALTER TABLE tagent_module AUTO_INCREMENT={id}")).await.unwrap();
+        let (kind, send) = if community.is_empty() { ("remote_icmp_proc", "") } else { ("remote_snmp", "1") };
+        f.store.add_checks(&f.writer, &[check(&id.to_string(), kind, send, community)], NOW).await.unwrap();
+    }
+    let stored = f.db.rows("SELECT id_agent_module FROM tagent_module ORDER BY 1").await.unwrap();
+    assert_eq!(stored, ids.map(|id| id.to_string()));
+    f.db.execute(
+        "UPDATE tagent_module SET snmp_community=CONCAT(snmp_community, 'x') WHERE id_agent_module=3000000",
+    )
+    .await
+    .unwrap();
+    f.run(RotateDataKey { supplied: None }).await;
+    assert_eq!(f.counts().await, [0, 0, 3, 1]);
+    assert_eq!(f.convert(LATER).await, 3);
+    assert_eq!(f.counts().await, [3, 0, 0, 1]);
+    assert_eq!(f.keys().await.len(), 2, "the last module still names the retired key");
+}
+
+#[tokio::test]
 async fn value_copied_to_another_row_is_unreadable_and_preserved() {
     let f = Fixture::encrypted().await;
     f.plant_every_kind().await;

@@ -119,7 +119,7 @@ impl Store {
         }
         let mut converted = 0;
         while let Some(column) = columns::ALL.get(position.column) {
-            let page = self.read_secrets(column, selection, &position.cursor).await?;
+            let page = self.read_secrets(column, selection, &mut position.cursor).await?;
             if !page.values.is_empty() {
                 // Outside the transaction, which the server ends if it is idle for a second.
                 let rows = convert_page(column, &page.values, &keys, &mut position.cursor)
@@ -156,7 +156,7 @@ impl Store {
         &self,
         column: &SecretColumn,
         selection: Selection<'_>,
-        cursor: &Cursor,
+        cursor: &mut Cursor,
     ) -> Result<scan::Page, TxAbort> {
         Ok(read!(self, "reading stored credentials", |c| {
             Ok(scan::read_page(c, column, selection, cursor).await?)
@@ -165,9 +165,13 @@ impl Store {
 
     async fn is_key_used(&self, id: &str) -> Result<bool, TxAbort> {
         for column in columns::ALL {
-            if !self.read_secrets(column, Selection::WithKey(id), &Cursor::default()).await?.values.is_empty()
-            {
-                return Ok(true);
+            let (mut cursor, mut has_more) = (Cursor::default(), true);
+            while has_more {
+                let page = self.read_secrets(column, Selection::WithKey(id), &mut cursor).await?;
+                if !page.values.is_empty() {
+                    return Ok(true);
+                }
+                has_more = page.has_more;
             }
         }
         Ok(false)

@@ -11,6 +11,11 @@ use sqlx::mysql::MySqlConnection;
 const PAGE_ROWS: usize = 500;
 /// A page ends with the value that reaches this size.
 const PAGE_BYTES: usize = 1 << 20;
+/// Number of module IDs that a page spans at most. Few modules have credentials, so a page could otherwise search all of
+/// them, which takes longer than a query may.
+const PAGE_MODULE_IDS: u64 = 100_000;
+pub(super) const NEXT_MODULE: &str =
+    "SELECT MIN(id_agent_module) FROM tagent_module WHERE id_agent_module>=?";
 
 /// The values to read. Empty values are never read.
 #[derive(Clone, Copy)]
@@ -66,20 +71,27 @@ pub(crate) struct Page {
     pub(crate) has_more: bool,
 }
 
+fn is_of_modules(column: &SecretColumn) -> bool {
+    column.table == "tagent_module"
+}
+
 pub(super) fn sql(column: &SecretColumn) -> String {
+    let end = if is_of_modules(column) { "AND t.id_agent_module<?" } else { "" };
     let SecretColumn { table, column, key, row, label, filter, .. } = column;
     format!(
         "SELECT CAST(t.{key} AS BINARY), CAST({row} AS BINARY), CAST({label} AS BINARY), CAST(t.{column} AS BINARY) \
-         FROM {table} t WHERE t.{key}>=? AND LENGTH(t.{column})>0 AND {filter} \
+         FROM {table} t WHERE t.{key}>=? {end} AND LENGTH(t.{column})>0 AND {filter} \
          AND (CAST(LEFT(t.{column}, 32) AS BINARY) LIKE ?)=? ORDER BY t.{key} LIMIT {PAGE_ROWS} OFFSET ?"
     )
 }
 
+/// Reads the page at the cursor. The caller advances the cursor past its values. An empty page need not be the last, and
+/// advances the cursor itself.
 pub(crate) async fn read_page(
     c: &mut MySqlConnection,
     column: &SecretColumn,
     selection: Selection<'_>,
-    cursor: &Cursor,
+    cursor: &mut Cursor,
 ) -> Result<Page, sqlx::Error> {
     let (pattern, must_match) = match selection {
         Selection::All => ("%".to_owned(), true),
@@ -88,7 +100,13 @@ pub(crate) async fn read_page(
         Selection::WithoutKey(id) => (format!("{ENCRYPTED_PREFIX}{id}$%"), false),
     };
     let query = sqlx::query_as::<_, (Vec<u8>, Vec<u8>, Vec<u8>, Vec<u8>)>(AssertSqlSafe(sql(column)));
-    let mut rows = query.bind(cursor.key.clone()).bind(pattern).bind(must_match).bind(cursor.skip).fetch(c);
+    // The first page has an empty key.
+    let end = is_of_modules(column).then(|| cursor.key.parse::<u64>().unwrap_or(0) + PAGE_MODULE_IDS);
+    let mut query = query.bind(cursor.key.clone());
+    if let Some(end) = end {
+        query = query.bind(end);
+    }
+    let mut rows = query.bind(pattern).bind(must_match).bind(cursor.skip).fetch(&mut *c);
     let (mut values, mut size) = (Vec::new(), 0);
     while let Some((key, row, label, bytes)) = rows.try_next().await? {
         if size < PAGE_BYTES {
@@ -97,5 +115,14 @@ pub(crate) async fn read_page(
             values.push(StoredValue { key, row, label, bytes });
         }
     }
-    Ok(Page { has_more: size >= PAGE_BYTES || values.len() == PAGE_ROWS, values })
+    drop(rows);
+    let is_full = size >= PAGE_BYTES || values.len() == PAGE_ROWS;
+    let next: Option<u32> = match end.filter(|_| !is_full) {
+        Some(end) => sqlx::query_scalar(NEXT_MODULE).bind(end).fetch_one(c).await?,
+        None => None,
+    };
+    if let Some(next) = next.filter(|_| values.is_empty()) {
+        *cursor = Cursor { key: next.to_string(), skip: 0 };
+    }
+    Ok(Page { has_more: is_full || next.is_some(), values })
 }

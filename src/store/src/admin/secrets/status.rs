@@ -127,7 +127,7 @@ impl Store {
             let (mut cursor, mut has_more) = (Cursor::default(), true);
             while has_more {
                 let (page, keys) = run!(conn, "reading stored credentials", |c| {
-                    let page = scan::read_page(c, column, Selection::All, &cursor).await?;
+                    let page = scan::read_page(c, column, Selection::All, &mut cursor).await?;
                     // A rotation may have added a key since the previous page.
                     let keys = if page.values.is_empty() { Vec::new() } else { keys::read(c).await? };
                     Ok((page, keys))

@@ -1,6 +1,6 @@
 //! Detects status changes that are missing from the status history.
 
-use crate::db::pool::read;
+use crate::db::pool::run;
 use crate::{Store, StoreError, boxed};
 
 /// The history has the times of samples, so a recorded change can be older than `last_status_change`.
@@ -16,7 +16,9 @@ impl Store {
     /// Also if the status history does not exist or is not accessible, because nothing is recorded then.
     #[boxed]
     pub async fn count_unrecorded_statuses(&self, since: i64) -> Result<i64, StoreError> {
-        read!(self, "checking the status history", |c| {
+        // It reads every module's state, and is repeated each minute.
+        let mut conn = Store::cancel_queries_on_drop(self.acquire()).await?;
+        run!(conn, "checking the status history", |c| {
             Ok(sqlx::query_scalar(UNRECORDED).bind(since).fetch_one(&mut *c).await?)
         })
     }
