@@ -27,7 +27,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const BUFFER_POOL_BYTES_PER_MODULE: u64 = 1_024;
 
-/// The agents' own interval is a day, so that no module turns unknown while the cluster is prepared.
+/// The agents' own interval is a day, so that no module turns unknown while the cluster is prepared. The statuses
+/// are a day old, because self-monitoring searches the status history for every recent change.
 const SEED: &str = "SET sql_log_bin=0, unique_checks=0;
     INSERT INTO tagent (id_agent, name, alias, last_contact, last_remote_contact, `interval`, next_position, shard)
     SELECT 1000+seq, CONCAT('host-', seq), CONCAT('host-', seq), {now}, {now}, 86400, 20,
@@ -37,8 +38,8 @@ const SEED: &str = "SET sql_log_bin=0, unique_checks=0;
     SELECT 10000+seq, 1001+(seq-1) DIV 20, (seq-1)%20, CONCAT('module ', (seq-1)%20) FROM seq_1_to_{modules};
     INSERT INTO tmodule_state (id_agent_module, id_agent, data, status, known_status, last_status, last_known_status,
         status_changes, utimestamp, sample_utimestamp, last_try, last_execution_try, current_interval, last_status_change)
-    SELECT 10000+seq, 1001+(seq-1) DIV 20, '-1.00000', 0, 0, 0, 0, 1, {now}, {now}, {now}, {now}, 86400, {now}
-    FROM seq_1_to_{modules};
+    SELECT 10000+seq, 1001+(seq-1) DIV 20, '-1.00000', 0, 0, 0, 0, 1, {now}, {now}, {now}, {now}, 86400,
+        {now}-86400 FROM seq_1_to_{modules};
     ANALYZE TABLE tagent, tagent_count, tagent_module, tmodule_state";
 
 /// Agents that report in turn.
