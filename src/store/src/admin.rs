@@ -27,6 +27,7 @@ pub mod secrets;
 pub(crate) mod servers;
 pub(crate) mod settings;
 pub mod sign_in;
+pub mod sites;
 pub mod sql;
 pub(crate) mod storage;
 pub(crate) mod users;
@@ -45,6 +46,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     menu_links::ENTITY,
     news::ENTITY,
     pinning::ENTITY,
+    sites::ENTITY,
     plugins::ENTITY,
     rollback_window::ENTITY,
     secrets::ENTITY,

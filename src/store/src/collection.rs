@@ -14,6 +14,7 @@ pub mod policies;
 pub mod push_urls;
 pub(crate) mod run_history;
 mod scoped;
+pub(crate) mod site_checks;
 pub(crate) mod sync;
 pub mod templates;
 

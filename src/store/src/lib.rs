@@ -76,13 +76,14 @@ pub use admin::users::language::SetUserLanguage;
 pub use admin::users::{User, UserAccess, UserTimeZones};
 pub use admin::{
     access, api_tokens, approval, audit_integrity, cluster_certificate, credentials, identity_providers,
-    menu_links, news, pinning, plugins, rollback_window, secrets, sign_in, sql,
+    menu_links, news, pinning, plugins, rollback_window, secrets, sign_in, sites, sql,
 };
 pub use collection::checks::{AddChecks, CopyChecks, NewCheck, RunCheck};
 pub use collection::export::commands::{DeleteExportTarget, EXPORT_SETTINGS, SaveExportTarget};
 pub use collection::host_import::ImportHosts;
 pub use collection::push_urls;
 pub use collection::run_history::{MissedRuns, RunHistoryReport, unpack_runs};
+pub use collection::site_checks::AddSiteChecks;
 pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRemote};
 pub use collection::sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 pub use collection::{
@@ -226,4 +227,6 @@ pub struct LoadedAgent {
     pub pinned_nodes: Vec<String>,
     /// Whether other nodes run the checks that the pinned nodes cannot.
     pub has_pin_fallback: bool,
+    /// The site whose pollers run its checks instead of any node; empty = none.
+    pub site: String,
 }

@@ -32,6 +32,7 @@ mod push;
 mod released;
 mod sd_notify;
 mod self_monitoring;
+mod sites;
 mod soak;
 mod software_agent;
 mod sql;

@@ -11,8 +11,9 @@ pub(crate) mod recent_commands;
 mod service;
 mod token_pages;
 
+pub(crate) use agent_api::servers;
 pub use identity_pages::identity_line;
-pub(crate) use service::{default_server, is_overdue};
+pub(crate) use service::{default_server, is_overdue, parse_server};
 
 use elpis_access::Permission::{EnrollAgents, ManageSecurity, View, ViewSystem};
 use elpis_api::common::{Changes, Deleted, PageQuery};

@@ -19,6 +19,7 @@ pub mod policies;
 pub mod push;
 mod recent;
 mod run_history;
+mod sites;
 mod snmp;
 mod state_labels;
 mod sync;
@@ -42,6 +43,7 @@ pub static FEATURES: &[&Feature] = &[
     &policies::FEATURE,
     &push::FEATURE,
     &run_history::FEATURE,
+    &sites::FEATURE,
     &snmp::FEATURE,
     &sync::FEATURE,
 ];

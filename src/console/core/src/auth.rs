@@ -11,6 +11,7 @@ mod guard;
 pub mod menu_links;
 pub mod pandora_api;
 pub mod password;
+pub mod pollers;
 pub mod providers;
 pub mod push_urls;
 pub(crate) mod rate_limit;

@@ -22,7 +22,7 @@ use std::collections::HashMap;
 pub enum HostState {
     /// It gives no sign of life.
     Down,
-    /// It gives no sign of life, and neither does its parent.
+    /// It gives no sign of life, and neither does its parent or its site.
     Unreachable,
     /// A downtime covers the whole agent.
     Maintenance,
@@ -38,6 +38,7 @@ impl HostState {
     pub fn of(agent: AgentId, hosts: &HashMap<AgentId, Host>) -> HostState {
         match hosts.get(&agent).map(|host| host.reachability) {
             Some(Reachability::Up) => HostState::Up,
+            Some(Reachability::CutOff) => HostState::Unreachable,
             Some(Reachability::Down) if is_behind_failed_parent(agent, hosts) => HostState::Unreachable,
             Some(Reachability::Down) => HostState::Down,
             Some(Reachability::Unknown | Reachability::Unwatched) | None => HostState::Unknown,
@@ -90,6 +91,8 @@ pub enum Reachability {
     Up,
     /// None does, and one has failed.
     Down,
+    /// None does, and the site of one is lost.
+    CutOff,
     /// None has a result.
     #[default]
     Unknown,
@@ -118,12 +121,14 @@ impl Host {
         let sign = |(id, signal)| Some(((id, signal), is_up(by_id.get(&id)?, signal)));
         let signs = Vec::from_iter(members.into_iter().filter_map(sign));
         let has = |sign: bool| signs.iter().any(|(_, is_up)| *is_up == Some(sign));
+        let is_cut_off = |id: &ModuleId| by_id.get(id).is_some_and(|module| module.is_cut_off);
         let reachability = match () {
             () if signs.is_empty() => Reachability::Unwatched,
             () if agent.disabled || (!is_machine && agent.name.starts_with(SERVICES_AGENT_PREFIX)) => {
                 Reachability::Unknown
             }
             () if has(true) => Reachability::Up,
+            () if signs.iter().any(|((id, _), _)| is_cut_off(id)) => Reachability::CutOff,
             () if has(false) => Reachability::Down,
             () => Reachability::Unknown,
         };

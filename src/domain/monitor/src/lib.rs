@@ -48,6 +48,7 @@ pub mod secret_url;
 pub mod self_monitoring;
 pub mod setting;
 mod shard;
+pub mod site;
 pub mod state;
 pub mod stored_text;
 pub mod tags;

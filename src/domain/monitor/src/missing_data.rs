@@ -45,11 +45,13 @@ pub enum MissingData {
     SafeMode,
     /// A user has dismissed the problem of a module that is no series.
     Dismissed,
+    /// No poller of the check's site is connected, which is the problem.
+    SiteUnreachable,
 }
 
 impl MissingData {
     /// All reasons.
-    pub const ALL: [MissingData; 15] = [
+    pub const ALL: [MissingData; 16] = [
         MissingData::NoLongerReported,
         MissingData::NoFirstValue,
         MissingData::Interrupted,
@@ -65,6 +67,7 @@ impl MissingData {
         MissingData::Imported,
         MissingData::SafeMode,
         MissingData::Dismissed,
+        MissingData::SiteUnreachable,
     ];
 
     /// Returns the reason's name in JSON.
@@ -85,6 +88,7 @@ impl MissingData {
             MissingData::Imported => "imported",
             MissingData::SafeMode => "safe_mode",
             MissingData::Dismissed => "dismissed",
+            MissingData::SiteUnreachable => "site_unreachable",
         }
     }
 
@@ -110,6 +114,7 @@ impl MissingData {
             MissingData::Imported => "Last value imported from Pandora FMS; Elpis has received none yet",
             MissingData::SafeMode => "paused by safe mode",
             MissingData::Dismissed => "Not measured: its problem was dismissed",
+            MissingData::SiteUnreachable => "Site unreachable",
         }
     }
 
@@ -137,7 +142,8 @@ impl MissingData {
         match self {
             NoLongerReported | NoFirstValue | Interrupted => Some(Status::Unknown),
             NoSeries | LimitReached | Discarded | Unreliable => Some(Status::Warning),
-            Retired | Removed | Unmet | SourceFailed | Undefined | Imported | SafeMode | Dismissed => None,
+            Retired | Removed | Unmet | SourceFailed | Undefined | Imported | SafeMode | Dismissed
+            | SiteUnreachable => None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Pins, which limit the checks of an agent or a group to a set of nodes.
+//! Pins, which limit the checks of an agent or a group to a set of nodes. A [site](crate::site) is inherited in the same way.
 
 use crate::setting::{parse_bool, parse_line};
 use crate::{AgentId, GroupId};
@@ -50,7 +50,7 @@ pub fn node_weight(agent: AgentId, node: &str) -> u64 {
     node.bytes().fold(mix(agent.0.into()), |hash, byte| mix(hash ^ u64::from(byte)))
 }
 
-/// A group's place in the hierarchy, and its own pin.
+/// A group's place in the hierarchy, and its own pin and site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPin {
     /// The group's ID.
@@ -63,6 +63,8 @@ pub struct GroupPin {
     pub nodes: Vec<String>,
     /// Whether other nodes run the checks that the pinned nodes cannot.
     pub has_fallback: bool,
+    /// The site setting; empty = that of the parent group.
+    pub site: String,
 }
 
 /// The group hierarchy with its pins, by group ID.
@@ -72,9 +74,18 @@ pub struct GroupPins(pub BTreeMap<GroupId, GroupPin>);
 impl GroupPins {
     /// Returns the group whose pin applies in `group`: that group itself, or its nearest ancestor with a pin.
     pub fn nearest(&self, group: GroupId) -> Option<&GroupPin> {
-        let ancestors = std::iter::successors(self.0.get(&group), |one| self.0.get(&one.parent));
+        self.lineage(group).find(|one| !one.nodes.is_empty())
+    }
+
+    fn lineage(&self, group: GroupId) -> impl Iterator<Item = &GroupPin> {
         // The limit ends the search if the stored hierarchy has a cycle.
-        ancestors.take(self.0.len()).find(|one| !one.nodes.is_empty())
+        std::iter::successors(self.0.get(&group), |one| self.0.get(&one.parent)).take(self.0.len())
+    }
+
+    /// Returns the site of an agent in `group` whose `own` setting takes precedence; empty = none.
+    pub fn site<'a>(&'a self, own: &'a str, group: GroupId) -> &'a str {
+        let mut settings = std::iter::once(own).chain(self.lineage(group).map(|one| one.site.as_str()));
+        crate::site::selected_by(settings.find(|setting| !setting.is_empty()).unwrap_or_default())
     }
 
     /// Returns the nodes of the pin that applies in `group` (empty = any node), and whether it has a fallback.
@@ -105,7 +116,8 @@ mod tests {
     fn own_pin_precedes_the_nearest_group_pin() {
         let group = |(id, parent, nodes): (u32, u32, &str)| {
             let (id, parent, nodes) = (GroupId(id), GroupId(parent), parse_nodes(nodes).unwrap());
-            (id, GroupPin { id, parent, name: String::new(), nodes, has_fallback: id.0 == 2 })
+            let site = ["", "a", "", "cluster", "", ""][id.0 as usize].to_owned();
+            (id, GroupPin { id, parent, name: String::new(), nodes, has_fallback: id.0 == 2, site })
         };
         let pins =
             GroupPins([(1, 0, "n1"), (2, 1, "n2"), (3, 2, ""), (4, 5, ""), (5, 4, "")].map(group).into());
@@ -114,6 +126,8 @@ mod tests {
         assert_eq!(pins.effective((&[], false), GroupId(3)), (&n2[..], true));
         assert_eq!(pins.effective((&n3, false), GroupId(3)), (&n3[..], false));
         assert!(pins.inherited(GroupId(4)).0.is_empty() && pins.inherited(GroupId(9)).0.is_empty());
+        let sites = [("", 2), ("b", 2), ("cluster", 2), ("", 3), ("", 4)];
+        assert_eq!(sites.map(|(own, group)| pins.site(own, GroupId(group))), ["a", "b", "", "", ""]);
     }
 
     #[test]

@@ -26,6 +26,11 @@ pub fn node_module(node: &str) -> String {
     format!("Node {node}")
 }
 
+/// Returns the name of the module that turns critical when a site is lost.
+pub fn site_module(site: &str) -> String {
+    format!("Site {site}")
+}
+
 /// Returns the name of the module that turns critical when reports cannot be fetched from a sync remote.
 pub fn sync_module(remote: &str) -> String {
     format!("Sync remote {remote}")

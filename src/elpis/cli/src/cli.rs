@@ -45,8 +45,8 @@ pub(crate) use node::cluster::{
 };
 pub(crate) use node::daemons::{
     ConsoleOptions, DataServerOptions, DatabaseProxyOptions, LogForwarderOptions, NetworkServerOptions,
-    NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions, TentacleServerOptions,
-    TrapServerOptions, VipManagerOptions, WorkerOptions,
+    NodeDaemon, PluginServerOptions, PollerOptions, Profile, RemoteGatewayOptions, RunCommandOptions,
+    TentacleServerOptions, TrapServerOptions, VipManagerOptions, WorkerOptions,
 };
 pub(crate) use node::history::History;
 pub(crate) use pandora::import::{ImportCommand, ImportOptions};
@@ -112,6 +112,8 @@ pub(crate) enum Command {
     PluginServer(PluginServerOptions),
     /// Run the trap server, which receives SNMP traps and informs
     TrapServer(TrapServerOptions),
+    /// Run a poller, which runs the checks of a remote site
+    Poller(PollerOptions),
     /// Run the remote gateway, which opens SSH, Telnet and VNC connections for the console
     RemoteGateway(RemoteGatewayOptions),
     /// Run the worker, which executes cluster-wide jobs such as notifications and housekeeping

@@ -116,6 +116,7 @@ fn dispatch(scope: &GlobalOptions, command: Command) -> Result<ExitCode> {
         Command::DataServer(options) => run::data_server(options),
         Command::NetworkServer(options) => run::network_server(options),
         Command::TrapServer(options) => run::trap_server(options),
+        Command::Poller(options) => run::poller(options),
         Command::RemoteGateway(options) => run::remote_gateway(options),
         Command::Worker(options) => run::worker(options),
         Command::PluginServer(options) => run::plugin_server(&options),

@@ -5,8 +5,8 @@
 
 use crate::cli::{
     ConsoleOptions, DataServerOptions, DatabaseProxyOptions, GlobalOptions, LogForwarderOptions,
-    NetworkServerOptions, NodeDaemon, PluginServerOptions, Profile, RemoteGatewayOptions, RunCommandOptions,
-    TentacleServerOptions, TrapServerOptions, VipManagerOptions, WorkerOptions,
+    NetworkServerOptions, NodeDaemon, PluginServerOptions, PollerOptions, Profile, RemoteGatewayOptions,
+    RunCommandOptions, TentacleServerOptions, TrapServerOptions, VipManagerOptions, WorkerOptions,
 };
 use crate::gateway_socket;
 use anyhow::{Context, Result};
@@ -262,6 +262,19 @@ pub(crate) fn run_command(options: RunCommandOptions) -> ExitCode {
 pub(crate) fn trap_server(options: TrapServerOptions) -> ExitCode {
     let config = elpis_trap_server::Config::new(options.listen, options.worker_socket, &options.data);
     serve(async move |stop| Ok(elpis_trap_server::run(config, stop).await?))
+}
+
+pub(crate) fn poller(options: PollerOptions) -> ExitCode {
+    let host_name = || nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
+    let config = elpis_poller::Config {
+        servers: options.server,
+        token_file: options.enroll_token_file,
+        name: options.name.unwrap_or_else(host_name),
+        data: options.data,
+        buffer_bytes: u64::from(options.buffer_size) << 20,
+        plugin_socket: options.plugin_socket,
+    };
+    serve(async move |stop| Ok(elpis_poller::run(config, stop).await?))
 }
 
 pub(crate) fn remote_gateway(options: RemoteGatewayOptions) -> ExitCode {

@@ -25,6 +25,7 @@ mod snmp;
 mod tcp;
 mod tls;
 mod udp;
+mod vantage;
 
 use concurrency::TargetPermit;
 use elpis_monitor::check::confirmation::NetworkFailure;
@@ -40,6 +41,7 @@ pub use batching::{ProbeRequest, batch_requests};
 pub use credentials::refusal as credential_refusal;
 pub use elpis_monitor::check::failure::FailureKind;
 pub use snmp::{SnmpColumn, SnmpWalk};
+pub use vantage::{TestRun, TestValue, Vantage};
 
 /// A running probe. Boxing keeps a waiting check as small as its own protocol needs.
 pub(crate) type ProbeFuture<'a> = Pin<Box<dyn Future<Output = Result<ProbeValue, Failure>> + Send + 'a>>;

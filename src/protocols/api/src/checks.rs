@@ -53,6 +53,9 @@ pub struct AddCheckRequest {
     /// PEM certificates that a web or certificate check trusts in addition to the system's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// The site whose pollers run the check. An agent without checks gets it, and the default agent is `TARGET@SITE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
 }
 
 /// A request to run a check once without saving it.
@@ -70,6 +73,9 @@ pub struct TestCheckRequest {
     /// PEM certificates that a web or certificate check trusts in addition to the system's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
+    /// The site whose poller runs the test. The default is the agent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
 }
 
 /// The result of a check's test run.

@@ -75,6 +75,7 @@ pub mod secrets;
 pub mod settings;
 pub mod share_links;
 pub mod sign_in;
+pub mod sites;
 pub mod snmp;
 pub mod sql;
 pub mod status_pages;

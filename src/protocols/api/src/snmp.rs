@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct SnmpDevice {
     /// HOST or HOST:PORT.
     pub target: String,
+    /// The site whose poller reads the device; empty = the agent's, if one is given.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub site: String,
     /// 1, 2c or 3. Defaults to 3 if there is a user, and otherwise to 2c.
     pub snmp_version: String,
     /// Community, for versions 1 and 2c. Defaults to public.

@@ -2,8 +2,8 @@
 //! readings.
 
 use crate::{
-    AgentChecks, Backlog, ClusterReport, FrameReader, NamedValue, OLDEST_VERSION, Reading, RepeatRequest,
-    RepeatResult, Report, ToDataServer, ToSource, VERSION, WireError, encode_frame,
+    AgentChecks, Backlog, ClusterReport, FrameReader, NamedValue, OLDEST_VERSION, PollerState, Reading,
+    RepeatRequest, RepeatResult, Report, ToDataServer, ToSource, VERSION, WireError, encode_frame,
 };
 use elpis_monitor::ModuleId;
 use elpis_monitor::self_monitoring::Measurement;
@@ -51,7 +51,7 @@ impl Route {
         }
     }
 
-    async fn connect(&self) -> io::Result<UnixStream> {
+    pub(crate) async fn connect(&self) -> io::Result<UnixStream> {
         match self {
             Route::Local(socket) => UnixStream::connect(socket).await,
             Route::Relay(relay, node) => {
@@ -96,6 +96,10 @@ pub enum SourceEvent {
     /// Another source is about to get the checks of these shards. Queue their last results, then call
     /// [`DataServerClient::recalled`].
     Recall(Vec<u16>),
+    /// A poller's results for these modules were discarded, because they belong to another site.
+    Refused(Vec<ModuleId>),
+    /// Have the poller process this request, and pass its response to [`DataServerClient::respond`].
+    PollerRequest(u64, Vec<u8>),
 }
 
 enum ConnectionEvent {
@@ -115,6 +119,7 @@ pub struct DataServerClient {
     /// The latest unsent list of long-running checks. A newer list replaces it.
     in_progress: Option<Vec<u8>>,
     check_types: Vec<Cow<'static, str>>,
+    poller: Option<PollerState>,
     subscribed_shards: Vec<u16>,
     /// The shards whose pinned checks this source offers to run.
     pinned_shards: Vec<u16>,
@@ -149,6 +154,7 @@ impl DataServerClient {
             control_messages: VecDeque::new(),
             in_progress: None,
             check_types: Vec::new(),
+            poller: None,
             subscribed_shards: Vec::new(),
             pinned_shards: Vec::new(),
             finished: BTreeSet::new(),
@@ -179,6 +185,9 @@ impl DataServerClient {
                 ConnectionEvent::Connected(outgoing, version) => {
                     (self.outgoing, self.version) = (Some(outgoing), version);
                     self.queue_control(&ToDataServer::CheckTypes(self.check_types.clone()));
+                    if let Some(state) = self.poller.clone() {
+                        self.queue_control(&ToDataServer::Poller(state));
+                    }
                     self.send_subscription();
                     SourceEvent::Connected
                 }
@@ -192,7 +201,9 @@ impl DataServerClient {
                     SourceEvent::Disconnected(reason)
                 }
                 ConnectionEvent::Message(message) => match message {
-                    ToSource::Welcome { .. } => continue,
+                    ToSource::Welcome { .. } | ToSource::SiteResponse(_) => continue,
+                    ToSource::Refused(modules) => SourceEvent::Refused(modules),
+                    ToSource::PollerRequest(number, payload) => SourceEvent::PollerRequest(number, payload),
                     ToSource::Accepting(shards) => {
                         self.backlog.add_shards(&shards);
                         // A shard may return before it has been reported as finished.
@@ -216,6 +227,18 @@ impl DataServerClient {
             self.send();
             return Poll::Ready(source_event);
         }
+    }
+
+    /// Announces the state of the poller for which this connection stands, ahead of all queued readings.
+    pub(crate) fn set_poller_state(&mut self, state: PollerState) {
+        self.queue_control(&ToDataServer::Poller(state.clone()));
+        self.poller = Some(state);
+    }
+
+    /// Responds to [`SourceEvent::PollerRequest`].
+    pub fn respond(&mut self, number: u64, payload: Vec<u8>) {
+        self.queue_control(&ToDataServer::PollerResponse(number, payload));
+        self.send();
     }
 
     /// Sets the shards whose checks this source runs.

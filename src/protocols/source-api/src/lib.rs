@@ -14,6 +14,10 @@
 
 mod backlog;
 mod client;
+mod connections;
+pub mod poller;
+mod routes;
+mod site_client;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -21,8 +25,11 @@ mod wire;
 
 pub use backlog::Backlog;
 pub use client::{DataServerClient, Route, SourceEvent};
+pub use connections::{ConnectionId, Connections, Identity};
+pub use routes::{Routes, ShardRoute, poller_routes, routes_of};
+pub use site_client::SiteClient;
 pub use types::*;
-pub use wire::{FrameReader, WireError, encode_frame};
+pub use wire::{FrameReader, WireError, decode, encode, encode_frame};
 
 use std::path::{Path, PathBuf};
 

@@ -60,6 +60,27 @@ pub enum ToDataServer<'a> {
     },
     /// Responses to [`ToSource::Repeat`] on the same connection. They are never redelivered. Added in version 3.
     Repeated(Vec<RepeatResult>),
+    /// The state of the poller for which this connection stands. It must precede the subscription. Sites exist only after
+    /// an update has finished, so no data server of an earlier version receives this variant or the next two.
+    Poller(PollerState),
+    /// Asks for a poller of a site to process a request. The data server replies with [`ToSource::SiteResponse`].
+    SiteRequest {
+        /// The site's name.
+        site: String,
+        /// The request, which only the poller decodes.
+        payload: Vec<u8>,
+    },
+    /// A poller's response to the [`ToSource::PollerRequest`] with this number.
+    PollerResponse(u64, Vec<u8>),
+}
+
+/// What a data server must know about a poller besides its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PollerState {
+    /// The number of pollers that its site has, including those that are not connected.
+    pub site_pollers: usize,
+    /// Whether it is delivering results from its buffer, which later ones may already have superseded.
+    pub is_replaying: bool,
 }
 
 /// A message from the data server to a source.
@@ -94,6 +115,12 @@ pub enum ToSource {
     /// duplicates. The source must deliver those that it has and reply with [`ToDataServer::Finished`]. Added in
     /// version 3.
     Recall(Vec<u16>),
+    /// A poller's results for these modules were discarded, because they belong to another site.
+    Refused(Vec<ModuleId>),
+    /// The poller must process this request, and reply with [`ToDataServer::PollerResponse`] and the same number.
+    PollerRequest(u64, Vec<u8>),
+    /// The name and the response of the poller that has processed a [`ToDataServer::SiteRequest`], or why none has.
+    SiteResponse(Result<(String, Vec<u8>), String>),
 }
 
 /// A request to run a check once, outside its schedule.
@@ -273,8 +300,30 @@ impl Reading {
         }
     }
 
+    /// Moves the times of a check's reading by this many seconds, because its source's clock was wrong.
+    pub fn shift(&mut self, seconds: i64) {
+        if let Reading::FailedCheck(.., failure) = self {
+            failure.ended_at += seconds;
+        }
+        if let Some(result) = self.check_result_mut() {
+            result.slot += seconds;
+        }
+    }
+
+    /// Like [`Reading::check_result`], for changing it.
+    pub fn check_result_mut(&mut self) -> Option<&mut CheckResult> {
+        match self {
+            Reading::Check(result)
+            | Reading::DetailedCheck(result, _)
+            | Reading::FailedCheck(result, ..)
+            | Reading::Scrape(result, ..)
+            | Reading::DescribedScrape(result, ..) => Some(result),
+            _ => None,
+        }
+    }
+
     /// Returns for how many ordinary readings this one counts in the limits of queues and messages.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         const VALUES_PER_READING: usize = 8;
         let values = match self {
             Reading::Scrape(_, _, series) => series.len(),

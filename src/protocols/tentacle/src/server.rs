@@ -50,7 +50,7 @@ const JOURNAL_CLEANUP_INTERVAL: Duration = Duration::from_millis(500);
 /// Idle time after which a connection from another node is closed.
 const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of concurrent connections from other nodes.
-const MAX_PEER_CONNECTIONS: usize = 2_048;
+const MAX_PEER_CONNECTIONS: usize = 4_096;
 /// Maximum size of a published file, in bytes.
 const MAX_PUBLISHED_BYTES: u64 = 16 << 20;
 

@@ -6,10 +6,11 @@ use crate::interner::Interner;
 use crate::problems::{Recorded, Silence};
 use elpis_monitor::alert::AgentAlerts;
 use elpis_monitor::check::metrics::Extent;
+use elpis_monitor::plugin::METRIC_DESCRIPTION;
 use elpis_monitor::{
     Agent, AgentId, AgentInfo, AgentMode, AgentOverrides, ClockSkewTracker, Context, Event, GapTracker,
-    Module, ModuleId, ModuleState, Outcome, RecentSeries, ReportTime, Status, agent_resumed_event,
-    effective_interval, normalize_name,
+    Module, ModuleId, ModuleState, ModuleType, Outcome, RecentSeries, ReportTime, Status,
+    agent_resumed_event, effective_interval, normalize_name,
 };
 use elpis_store::agent_contacts::ContactMinutes;
 use elpis_store::credentials::CredentialSet;
@@ -62,6 +63,11 @@ impl CachedModule {
     }
 }
 
+/// Returns whether a network server or a poller provides a module's values: as a check's own, or as its further ones.
+pub(crate) fn is_probed(module: &Module) -> bool {
+    module.is_polled() || module.module_type == ModuleType::SERIES || module.description == METRIC_DESCRIPTION
+}
+
 /// The indexes of the alert rules that apply to a module, and the rule generation for which they are valid.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ApplicableRules {
@@ -102,18 +108,21 @@ pub(crate) struct CachedSeries {
     pub(crate) last_status: Option<(std::ops::Range<i64>, Status)>,
 }
 
-/// The nodes to which an agent's checks are pinned.
+/// The site or the nodes to which an agent's checks are limited.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodePin<'a> {
+    /// Empty = none. An agent with a site has no pinned nodes.
+    pub(crate) site: &'a str,
     /// Empty = any node.
     pub(crate) nodes: &'a [String],
     pub(crate) has_fallback: bool,
 }
 
 impl NodePin<'_> {
-    /// Returns whether the node's results count.
+    /// Returns whether the results of a node or a poller count.
     pub(crate) fn allows(self, node: &str) -> bool {
-        self.nodes.is_empty() || self.has_fallback || self.nodes.iter().any(|pinned| pinned == node)
+        elpis_monitor::site::site_of(node) == self.site
+            && (self.nodes.is_empty() || self.has_fallback || self.nodes.iter().any(|pinned| pinned == node))
     }
 }
 
@@ -161,6 +170,10 @@ pub(crate) struct CachedAgent {
     pub(crate) pinned_nodes: Vec<String>,
     /// Whether other nodes run the checks that the pinned nodes cannot.
     pub(crate) has_pin_fallback: bool,
+    /// The site whose pollers run the agent's checks; empty = none.
+    pub(crate) site: String,
+    /// The site that it has left most recently, whose pollers may still have results.
+    pub(crate) former_site: String,
     /// The safe-mode module. While it is critical, the agent's other modules are not evaluated.
     pub(crate) safe_mode_module: Option<ModuleId>,
 }
@@ -178,6 +191,7 @@ impl CachedAgent {
             credentials,
             pinned_nodes,
             has_pin_fallback,
+            site,
         } = loaded;
         // Avoid `collect`, which would reuse the larger allocation of the loaded modules.
         let mut modules = Vec::with_capacity(loaded_modules.len());
@@ -226,6 +240,8 @@ impl CachedAgent {
             credentials,
             pinned_nodes,
             has_pin_fallback,
+            site,
+            former_site: String::new(),
             safe_mode_module: None,
         };
         cached.resolve_safe_mode_module();
@@ -242,7 +258,7 @@ impl CachedAgent {
     }
 
     pub(crate) fn pin(&self) -> NodePin<'_> {
-        NodePin { nodes: &self.pinned_nodes, has_fallback: self.has_pin_fallback }
+        NodePin { site: &self.site, nodes: &self.pinned_nodes, has_fallback: self.has_pin_fallback }
     }
 
     /// Returns whether a check of this agent is to be run. In safe mode, only the one that can end safe mode is.
@@ -410,6 +426,7 @@ impl AgentCache {
         if let Some(cached) = self.agents.remove(&id) {
             (fresh.monitored_since, fresh.owned_since) = (cached.monitored_since, cached.owned_since);
             fresh.next_position = fresh.next_position.max(cached.next_position);
+            fresh.former_site = if cached.site == fresh.site { cached.former_site } else { cached.site };
             (fresh.last_samples, fresh.last_report) = (cached.last_samples, cached.last_report);
             (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
                 (cached.info, cached.clock_skew, cached.parent_name, cached.remark_events);
@@ -547,7 +564,6 @@ impl AgentCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use elpis_monitor::ModuleType;
 
     /// Inserts an agent with one module, whose settings are the same for every agent.
     fn put(cache: &mut AgentCache, number: u16) -> Module {
@@ -573,6 +589,7 @@ mod tests {
                 credentials,
                 pinned_nodes: Vec::new(),
                 has_pin_fallback: false,
+                site: String::new(),
             },
             &ctx,
         );

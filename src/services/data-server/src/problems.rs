@@ -9,7 +9,7 @@ use elpis_monitor::check::device_outage::Sibling;
 use elpis_monitor::check::http::outage::find_outage;
 use elpis_monitor::host::{Host, HostState};
 use elpis_monitor::{
-    MAX_SAMPLE_AGE_S, MissingData, ModuleId, ModuleType, Status, effective_interval, safe_mode,
+    MAX_SAMPLE_AGE_S, MissingData, ModuleId, ModuleType, Status, effective_interval, safe_mode, site,
 };
 use elpis_store::problem_records::{Failure, ProblemChange, ProblemChanges};
 
@@ -175,7 +175,7 @@ fn transition(
         };
         return may_be_open.then_some((Recorded::Nothing, ProblemChange::Ended { at, now, resolution }));
     }
-    if safe_mode::is_paused(status, &state.last_error) {
+    if safe_mode::is_paused(status, &state.last_error) || site::is_unreachable(status, &state.last_error) {
         return None;
     }
     if alert_since.is_none() && is_effect(owner, cached, now) {

@@ -50,7 +50,7 @@ fn add_agent(load: &mut ShardLoad, cached: &CachedAgent, now: i64) {
     for module in cached.modules.iter().map(|module| &module.settings).filter(|module| !module.disabled) {
         let per_s = 1.0 / effective_interval(&cached.agent, module) as f32;
         // A pinned check does not move with its shard. Only its evaluation does.
-        if module.is_polled() && cached.pinned_nodes.is_empty() {
+        if module.is_polled() && cached.pinned_nodes.is_empty() && cached.site.is_empty() {
             load.checks_per_s += per_s;
         } else if !(is_silent && module.is_reported()) {
             load.values_per_s += per_s;

@@ -1,6 +1,7 @@
 //! Scans the agents incrementally for modules that have had no data for too long.
 
 mod first_seen;
+mod sites;
 mod sources;
 mod unsupported;
 
@@ -12,10 +13,11 @@ use elpis_monitor::missing_data::absence;
 use elpis_monitor::plugin::metric_module_name;
 use elpis_monitor::{
     Agent, AgentId, Context, Event, EventType, MissingData, Module, ModuleId, ModuleState, ModuleType,
-    Outcome, Status, agent_no_data_event, auto_disable, effective_interval,
+    Outcome, Status, agent_no_data_event, auto_disable, effective_interval, site,
 };
 use first_seen::FirstSeen;
 use sources::Sources;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use unsupported::{detect_unsupported, unsupported_type_reason};
 
@@ -23,6 +25,8 @@ use unsupported::{detect_unsupported, unsupported_type_reason};
 const TICKS_PER_SCAN: usize = 10;
 /// Seconds for which the `derived` job may be late, so that its failover makes no module with a short interval unknown.
 const DERIVED_GRACE_S: i64 = 60;
+/// Seconds after the return of a site in which the last results of its buffers arrive.
+const SITE_SETTLE_S: i64 = 15;
 const NOT_CALCULATED: &str =
     "No new value was calculated; check the job \"derived\" under Cluster > Health > Jobs";
 
@@ -35,8 +39,10 @@ pub(crate) enum Coverage {
     Running(i64),
     /// The check's shard has had a source since this time, but no source can run the check.
     Unsupported(i64),
-    /// None of the nodes to which the check is pinned can run it, for this reason.
+    /// None of the pinned nodes, or of the site's pollers, can run the check, for this reason.
     PinnedNodesUnavailable(String),
+    /// The module's site has had no poller since this time.
+    SiteAbsent(i64),
 }
 
 /// The results of unknown detection that affect alerts.
@@ -100,7 +106,11 @@ impl UnknownDetector {
             let late_plugins = late_plugin_checks(cached, ctx.now);
             let safe_mode_trigger = cached.safe_mode_trigger();
             let since = cached.monitored_since.max(self.paused_until);
-            let pin = NodePin { nodes: &cached.pinned_nodes, has_fallback: cached.has_pin_fallback };
+            let pin = NodePin {
+                site: &cached.site,
+                nodes: &cached.pinned_nodes,
+                has_fallback: cached.has_pin_fallback,
+            };
             let scrapes = scrapes(cached);
             let sources = Sources::of(cached, ctx.now);
             let mut found = Vec::new();
@@ -112,6 +122,17 @@ impl UnknownDetector {
                     .is_some_and(|late| late.last_merged + SERIES_TTL_S < ctx.now)
                 {
                     module.report_state.late_series = None;
+                }
+                if sites::is_concerned(pin, module) {
+                    let full_module = module.to_module();
+                    let coverage = coverage(cached.shard, pin, &full_module);
+                    let subject = (&cached.agent, &full_module, &module.state);
+                    if let ControlFlow::Break(outcome) =
+                        sites::review(subject, pin.site, coverage.as_ref(), since, ctx)
+                    {
+                        found.extend(outcome.map(|outcome| (index, outcome)));
+                        continue;
+                    }
                 }
                 let has_ended = matches!(
                     module.state.missing_data(),
@@ -149,11 +170,16 @@ impl UnknownDetector {
                         let time = self.unsupported.record(module.id, ctx.now);
                         (time, Some((time, reason)))
                     }
-                    None => continue,
+                    Some(Coverage::SiteAbsent(_)) | None => continue,
                 };
                 let waits_for_job = full_module.is_derived
                     && since.max(module.state.utimestamp + interval_s) + DERIVED_GRACE_S >= ctx.now;
-                if is_paused || waits_for_job || covered_since.max(since) + interval_s >= ctx.now {
+                // A site's link may drop more often than a check runs. Its pollers keep checking meanwhile.
+                let settled_s = if pin.site.is_empty() { interval_s } else { interval_s.min(SITE_SETTLE_S) };
+                if is_paused
+                    || waits_for_job
+                    || (covered_since + settled_s).max(since + interval_s) >= ctx.now
+                {
                     continue;
                 }
                 let outcome = match unsupported {
@@ -216,7 +242,10 @@ impl UnknownDetector {
                 findings.changed.push((id, module.id));
             }
             // After a takeover, the agent's report may still be waiting in the spool.
-            if since + i64::from(cached.agent.interval_s) < ctx.now {
+            let is_cut_off =
+                |one: &CachedModule| site::is_unreachable(one.state.status, &one.state.last_error);
+            if since + i64::from(cached.agent.interval_s) < ctx.now && !cached.modules.iter().any(is_cut_off)
+            {
                 let modules = cached.modules.iter().filter(|one| !one.state.is_imported());
                 let modules = modules.map(|one| (&*one.settings, one.state.status));
                 findings.auto_disabled.extend(auto_disable(&cached.agent, modules, ctx.now));
@@ -349,6 +378,7 @@ mod tests {
             credentials: Default::default(),
             pinned_nodes: Vec::new(),
             has_pin_fallback: false,
+            site: String::new(),
         };
         let mut cache = AgentCache::default();
         cache.upsert(loaded, ctx);

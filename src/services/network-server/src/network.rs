@@ -9,8 +9,11 @@ mod handover;
 mod overload;
 mod plugin_server;
 mod repeats;
+mod runner;
 mod stalls;
 mod tasks;
+
+pub use runner::Runner;
 
 use elpis_node_api::{NodeApiError, NodeClient, Role};
 use engine::Engine;

@@ -1,6 +1,7 @@
 //! Commands that create, rename, nest and delete agent groups. Only empty groups can be deleted.
 
 use crate::admin::pinning;
+use crate::admin::sites::assignment;
 use crate::db::command::lookup::{self, DEFAULT_GROUP, ensure_no_cycle};
 use crate::db::command::{Applied, AuditAction, AuditChange, Command, CommandScope, GroupTargets};
 use crate::db::encryption::codec::Codec;
@@ -64,6 +65,8 @@ pub struct GroupSettings {
     pub pinned_nodes: Vec<String>,
     /// Whether other nodes run the checks that the pinned nodes cannot.
     pub has_pin_fallback: bool,
+    /// The site whose pollers run the checks of the group's agents; empty = the parent's setting applies.
+    pub site: String,
 }
 
 /// Settings of groups.
@@ -132,6 +135,16 @@ pub static GROUP_SETTINGS: &[Setting<GroupSettings>] = &[
         },
     },
     Setting {
+        name: "site",
+        label: "Site",
+        help: "The site whose pollers run the checks in this group and its subgroups; empty = that of the parent group, \
+            cluster = the cluster's nodes",
+        field_type: FieldType::Text,
+        applies_to: |_| true,
+        get: |g| g.site.clone(),
+        set: |g, input| elpis_monitor::site::parse_setting(input).map(|site| g.site = site),
+    },
+    Setting {
         name: "pinned_nodes",
         label: "Pinned nodes",
         help: "The only nodes that may run the checks in this group and its subgroups, separated by commas; empty = \
@@ -185,6 +198,7 @@ pub(crate) async fn lock_group(c: &mut MySqlConnection, id: GroupId) -> Result<G
         require_password: required.is_some(),
         pinned_nodes,
         has_pin_fallback,
+        site: assignment::group_site(c, GroupId(id)).await?,
     })
 }
 
@@ -248,6 +262,7 @@ pub(crate) async fn add_missing(
         require_password: false,
         pinned_nodes: Vec::new(),
         has_pin_fallback: false,
+        site: String::new(),
     };
     let values = crate::db::audit::values::of(GROUP_SETTINGS, &settings);
     Ok(Applied::single(id, AuditChange::new(AuditAction::Added, "group", id.0, name).with_values(values)))
@@ -375,7 +390,7 @@ impl Updates {
         Ok(lookup::find_group(&self.names, name)?)
     }
 
-    async fn finish(self, c: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+    async fn finish(self, c: &mut MySqlConnection) -> Result<(), TxAbort> {
         match &self.previous_pins {
             Some(previous_pins) => pinning::record_affected_agents(c, previous_pins).await,
             None => Ok(()),
@@ -383,7 +398,7 @@ impl Updates {
     }
 }
 
-async fn update_group(
+pub(super) async fn update_group(
     c: &mut MySqlConnection,
     id: GroupId,
     values: &SettingValues,
@@ -424,13 +439,20 @@ async fn update_one(
     }
     let is_pin_changed =
         after.pinned_nodes != before.pinned_nodes || after.has_pin_fallback != before.has_pin_fallback;
-    let affects_pins = is_pin_changed || after.parent != before.parent;
+    let affects_pins = is_pin_changed || after.site != before.site || after.parent != before.parent;
     if affects_pins && updates.previous_pins.is_none() {
         updates.previous_pins = Some(pinning::group_pins(c).await?);
     }
     if is_pin_changed {
         pinning::validate_change(&subject, &before.pinned_nodes, &after.pinned_nodes)?;
         pinning::write_group_pin(c, id, &after.pinned_nodes, after.has_pin_fallback).await?;
+    }
+    if after.site != before.site {
+        // Clearing the setting selects the parent's site.
+        let groups = pinning::group_pins(c).await?;
+        let [old, new] = [&before, &after].map(|one| groups.site(&one.site, before.group.parent));
+        assignment::require_assignable(c, &[if old == new { &after.site } else { new }]).await?;
+        assignment::write_group_site(c, id, &after.site).await?;
     }
     if after.group.name != before.group.name {
         ensure_name_is_free(c, &after.group.name, Some(id)).await?;

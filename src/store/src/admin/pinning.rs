@@ -5,11 +5,13 @@ pub use crate::db::command::scope::ClusterNodes;
 
 use crate::DbRole::{Console, Data};
 use crate::admin::settings::split_node_names;
+use crate::admin::sites::assignment::{GROUP_SITES, require_checks_movable};
 use crate::db::agent_overrides;
 use crate::db::changes::write::record_change;
 use crate::db::command::{CommandScope, json_ids};
 use crate::db::entity::Entity;
 use crate::db::pool::{read, run};
+use crate::db::schema_state::until_migrated;
 use crate::db::scoped::{BindScope, in_scope, scoped_reads};
 use crate::db::statements::{by_role, statements};
 use crate::db::transaction::TxAbort;
@@ -29,7 +31,7 @@ statements! {
     GROUP_NODES = "SELECT nodes FROM tgroup_pin WHERE id_group=?";
     INSERT_PIN = "INSERT INTO tgroup_pin (id_group, nodes) VALUES (?,?)";
     DELETE_PIN = "DELETE FROM tgroup_pin WHERE id_group=?";
-    AGENTS_OF_GROUPS = "SELECT a.id_agent, a.name FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
+    AGENTS_OF_GROUPS = "SELECT a.id_agent, a.name, a.id_group FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         JOIN tagent a ON a.id_group=v.id";
     AGENT_GROUP = concat!("SELECT id_group FROM tagent WHERE id_agent=? AND ", in_scope!("id_group"));
     PINNED_AGENTS = concat!("SELECT a.name, o.own FROM tagent_own o JOIN tagent a ON a.id_agent=o.id_agent \
@@ -97,15 +99,22 @@ fn agent_pin(overrides: AgentOverrides, name: String) -> Pin {
     }
 }
 
-/// Reads the group hierarchy with its pins. It is empty if no group has one.
+/// Reads the group hierarchy with its pins and sites. It is empty if no group has either.
 pub(crate) async fn group_pins(c: &mut MySqlConnection) -> Result<GroupPins, sqlx::Error> {
-    let rows: Vec<(u32, u32, String, String)> = sqlx::query_as(HIERARCHY).fetch_all(c).await?;
-    let entry = |(id, parent, name, nodes): (u32, u32, String, String)| {
-        let (id, parent) = (GroupId(id), GroupId(parent));
-        let (nodes, has_fallback) = parse_stored(&nodes);
-        (id, GroupPin { id, parent, name, nodes, has_fallback })
+    type Rows = Vec<(u32, u32, String, String)>;
+    let pins: Rows = sqlx::query_as(HIERARCHY).fetch_all(&mut *c).await?;
+    let sites: Rows = until_migrated::<75, _>(sqlx::query_as(GROUP_SITES).fetch_all(c).await)?;
+    let group = |id, parent, name, nodes: &str| {
+        let (nodes, has_fallback) = parse_stored(nodes);
+        GroupPin { id: GroupId(id), parent: GroupId(parent), name, nodes, has_fallback, site: String::new() }
     };
-    Ok(GroupPins(rows.into_iter().map(entry).collect()))
+    let pins =
+        pins.into_iter().map(|(id, parent, name, nodes)| (GroupId(id), group(id, parent, name, &nodes)));
+    let mut all = GroupPins(pins.collect());
+    for (id, parent, name, site) in sites {
+        all.0.entry(GroupId(id)).or_insert_with(|| group(id, parent, name, "")).site = site;
+    }
+    Ok(all)
 }
 
 /// Returns the nodes of a group's own pin, and whether it has a fallback.
@@ -117,7 +126,7 @@ pub(crate) async fn group_pin(
     Ok(parse_stored(&nodes.unwrap_or_default()))
 }
 
-/// Sets the effective pin of each agent that has checks.
+/// Sets the site of each agent that has checks, or else its effective pin.
 pub(crate) async fn load_for_agents(
     c: &mut MySqlConnection,
     agents: &mut [LoadedAgent],
@@ -130,7 +139,10 @@ pub(crate) async fn load_for_agents(
     for loaded in agents.iter_mut().filter(|loaded| has_checks(loaded)) {
         let own = (loaded.overrides.pinned_nodes.as_slice(), loaded.overrides.has_pin_fallback);
         let (nodes, has_fallback) = groups.effective(own, loaded.agent.group);
-        (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback);
+        match groups.site(&loaded.overrides.site, loaded.agent.group) {
+            "" => (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback),
+            site => loaded.site = site.to_owned(),
+        }
     }
     Ok(())
 }
@@ -159,23 +171,27 @@ pub(crate) async fn write_group_pin(
     Ok(())
 }
 
-/// Makes the data servers reload the agents of every group whose effective pin differs from that in `before`.
+/// Makes the data servers reload the agents of every group whose effective pin or site differs from that in `before`.
 pub(crate) async fn record_affected_agents(
     c: &mut MySqlConnection,
     before: &GroupPins,
-) -> Result<(), sqlx::Error> {
+) -> Result<(), TxAbort> {
     let after = group_pins(c).await?;
     let groups = before.0.keys().chain(after.0.keys());
-    let changed = groups.filter(|id| before.inherited(**id) != after.inherited(**id));
+    let has_new_site = |group: GroupId| before.site("", group) != after.site("", group);
+    let changed = groups.filter(|id| before.inherited(**id) != after.inherited(**id) || has_new_site(**id));
     let changed = json_ids(changed.map(|id| id.0));
-    let rows: Vec<(u32, String)> = sqlx::query_as(AGENTS_OF_GROUPS).bind(changed).fetch_all(&mut *c).await?;
+    let rows: Vec<(u32, String, u32)> =
+        sqlx::query_as(AGENTS_OF_GROUPS).bind(changed).fetch_all(&mut *c).await?;
+    let moved = rows.iter().filter(|(.., group)| has_new_site(GroupId(*group))).map(|(id, ..)| *id);
+    require_checks_movable(c, &Vec::from_iter(moved)).await?;
     let agents: Vec<Agent> =
-        rows.into_iter().map(|(id, name)| Agent { id: AgentId(id), name, ..Agent::default() }).collect();
-    record_change(c, agents.iter()).await
+        rows.into_iter().map(|(id, name, _)| Agent { id: AgentId(id), name, ..Agent::default() }).collect();
+    Ok(record_change(c, agents.iter()).await?)
 }
 
 impl Store {
-    /// Returns the pin that applies to an agent, or `None` if any node may run its checks.
+    /// Returns the pin that applies to an agent, or `None` if any node may run its checks, or its site does.
     #[boxed]
     pub async fn effective_pin(&self, agent: AgentId) -> Result<Option<Pin>, StoreError> {
         let (mut conn, ids) = (self.acquire().await?, format!("[{agent}]"));
@@ -185,7 +201,11 @@ impl Store {
             Ok((group, agent_overrides::load_by_ids(c, &ids).await?, group_pins(c).await?))
         })?;
         let group = GroupId(group.ok_or_else(|| StoreError::NotFound(format!("agent {agent}")))?);
-        let own = agent_pin(overrides.remove(&agent).unwrap_or_default(), String::new());
+        let overrides = overrides.remove(&agent).unwrap_or_default();
+        if !groups.site(&overrides.site, group).is_empty() {
+            return Ok(None);
+        }
+        let own = agent_pin(overrides, String::new());
         if !own.nodes.is_empty() {
             return Ok(Some(own));
         }

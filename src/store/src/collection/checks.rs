@@ -27,7 +27,10 @@ statements! {
 }
 
 /// Reads the checks of agents, in ID order.
-async fn read_checks(c: &mut MySqlConnection, agents: &[Agent]) -> Result<Vec<Module>, sqlx::Error> {
+pub(super) async fn read_checks(
+    c: &mut MySqlConnection,
+    agents: &[Agent],
+) -> Result<Vec<Module>, sqlx::Error> {
     let ids = json_ids(agents.iter().map(|agent| agent.id.0));
     let rows = sqlx::query(AGENT_CHECKS).bind(ids).fetch_all(&mut *c).await?;
     let mut checks = crate::db::columns::modules(c, rows).await?;
@@ -121,6 +124,18 @@ impl Command for AddChecks<'_> {
     }
 
     async fn apply(&self, c: &mut MySqlConnection, now: i64) -> Result<Applied<Self::Output>, TxAbort> {
+        self.add(c, "", now).await
+    }
+}
+
+impl AddChecks<'_> {
+    /// `group` names the group of new agents; empty = the default.
+    pub(super) async fn add(
+        &self,
+        c: &mut MySqlConnection,
+        group: &str,
+        now: i64,
+    ) -> Result<Applied<Vec<(Module, bool)>>, TxAbort> {
         let checks = self.0;
         // Group by agent, in name order.
         let mut by_agent: BTreeMap<String, Vec<usize>> = BTreeMap::new();
@@ -129,7 +144,11 @@ impl Command for AddChecks<'_> {
             by_agent.entry(check.agent.clone().unwrap_or(target)).or_default().push(i);
         }
         let names: Vec<&str> = by_agent.keys().map(String::as_str).collect();
-        let group = agent_scope::claim_for_checks(c, &names, "").await?.unwrap_or(lookup::DEFAULT_GROUP);
+        let group = match agent_scope::claim_for_checks(c, &names, group).await? {
+            Some(claimed) => claimed,
+            None if group.is_empty() => lookup::DEFAULT_GROUP,
+            None => lookup::writable_group(c, group).await?,
+        };
         if let Some(name) = names.iter().find(|name| elpis_monitor::alert::name_list::has_tags(name))
             && lookup::exact_agent(c, name).await?.is_none()
         {

@@ -39,6 +39,7 @@ impl Store {
             description: descriptions.remove(&group.id.0).unwrap_or_default(),
             require_password: requiring.contains(&group.id.0),
             has_pin_fallback: pins.0.get(&group.id).is_some_and(|pin| pin.has_fallback),
+            site: pins.0.get(&group.id).map(|pin| pin.site.clone()).unwrap_or_default(),
             pinned_nodes: pins.0.remove(&group.id).map(|pin| pin.nodes).unwrap_or_default(),
             group,
         });

@@ -136,6 +136,7 @@ async fn load_chunk(
             credentials,
             pinned_nodes,
             has_pin_fallback: false,
+            site: String::new(),
         };
         agents.insert(loaded.agent.id, loaded);
     }

@@ -133,6 +133,8 @@ pub struct Problem {
     pub is_service: bool,
     /// Whether a plugin has written the remark.
     pub is_plugin: bool,
+    /// Whether the modules are unknown because their site is lost.
+    pub is_cut_off: bool,
     /// The host's state, if this problem is that it is down or unreachable.
     pub outage: Option<HostState>,
 }

@@ -143,6 +143,11 @@ pub enum TicketRefusal {
     /// The target's credential cannot be used, for this reason.
     #[error("{0}")]
     Credential(String),
+    /// The agent is in this site, so the nodes would reach another host at its address.
+    #[error(
+        "the agent is in the site {0}, whose pollers do not relay remote sessions; connect from within that network"
+    )]
+    InSite(String),
     /// The cluster has reached this limit.
     #[error(
         "the cluster has reached its limit of open remote sessions ({0}); try later, or raise remote_max_sessions"
@@ -228,6 +233,11 @@ async fn redeem(
         Some(target) if !request.scope.contains(target.group.0) => return Ok(Err(TicketRefusal::Forbidden)),
         Some(target) => target,
     };
+    let sites =
+        Box::pin(crate::admin::sites::assignment::sites_of(c, &[(target.agent, target.group)])).await?;
+    if let Some(site) = sites.into_iter().find(|site| !site.is_empty()) {
+        return Ok(Err(TicketRefusal::InSite(site)));
+    }
     let credential = credentials::read_one(c, &target.credential).await?;
     let login = match login_for(&target, credential.as_ref()) {
         Ok(login) => login,

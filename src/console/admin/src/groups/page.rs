@@ -34,6 +34,7 @@ struct Groups {
     requiring_password: HashSet<GroupId>,
     /// Each group's own pinned nodes.
     pinned_nodes: HashMap<GroupId, Vec<String>>,
+    sites: HashMap<GroupId, String>,
     /// The groups whose own pin falls back to any node.
     falling_back: HashSet<GroupId>,
 }
@@ -46,13 +47,14 @@ impl Groups {
         let requiring_password =
             groups.iter().filter(|one| one.require_password).map(|one| one.group.id).collect();
         let pinned_nodes = groups.iter().map(|one| (one.group.id, one.pinned_nodes.clone())).collect();
+        let sites = groups.iter().map(|one| (one.group.id, one.site.clone())).collect();
         let falling_back = groups.iter().filter(|one| one.has_pin_fallback).map(|one| one.group.id).collect();
         let groups = groups.into_iter().map(|one| one.group).collect();
         let (tree, mut agent_counts) = (GroupTree::new(groups), HashMap::new());
         for id in agents.iter().flat_map(|row| tree.path_to_root(row.agent.group)) {
             *agent_counts.entry(id).or_default() += 1;
         }
-        Ok(Groups { tree, agent_counts, requiring_password, pinned_nodes, falling_back })
+        Ok(Groups { tree, agent_counts, requiring_password, pinned_nodes, sites, falling_back })
     }
 
     fn pinned_nodes(&self, group: &Group) -> &[String] {
@@ -146,6 +148,7 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
     form.set_default("name", &group.name);
     form.set_default("parent", groups.tree.get(group.parent).map_or("", |parent| parent.name.as_str()));
     form.set_default("require_password", format_bool(groups.requiring_password.contains(&group.id)));
+    form.set_default("site", groups.sites.get(&group.id).cloned().unwrap_or_default());
     form.set_default("pinned_nodes", groups.pinned_nodes(group).join(", "));
     form.set_default("pin_fallback", format_bool(groups.falling_back.contains(&group.id)));
     form.set("group_password", "");
@@ -161,6 +164,8 @@ fn edit_page(view: &View, groups: &Groups, group: &Group, mut form: FormState) -
             form.pad method="post" action=(PATH) {
                 (form.with_summary(&html! {
                     (name_and_parent(view, &form, &groups.tree, Some(group)))
+                    (form.field("site", tr("Site"))
+                        .hint(tr("Optional. This site's pollers will run the checks in this group and its subgroups.")).text())
                     (form.field("pinned_nodes", tr("Pinned nodes"))
                         .hint(tr("Optional. Only these nodes, separated by commas, will run the checks in this group and its subgroups.")).text())
                     (form.field("pin_fallback", tr("Fall back to any node"))
@@ -235,8 +240,8 @@ async fn execute(view: &View, form: &FormState) -> Result<&'static str, ApiError
         return view.caller.execute_delete(&DeleteGroup(get("group"))).await.map(|()| "deleted");
     }
     values.insert("name".to_owned(), get("name"));
-    if form.values().contains_key("pinned_nodes") {
-        values.insert("pinned_nodes".to_owned(), get("pinned_nodes"));
+    for name in ["site", "pinned_nodes"].into_iter().filter(|name| form.values().contains_key(*name)) {
+        values.insert(name.to_owned(), get(name));
     }
     // Removing the pin removes its fallback, even if the box is still checked.
     if form.values().contains_key("pin_fallback") && !form.get("pinned_nodes").trim().is_empty() {

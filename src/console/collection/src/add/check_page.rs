@@ -79,7 +79,7 @@ pub(super) async fn show_tested(view: &View, line: &str) -> Result<Response, Api
         agent: optional(&form, "agent"),
         ..AddCheckRequest::default()
     };
-    let outcome = Box::pin(test(view, &parse_requests(&store, vec![request]).await?)).await?;
+    let outcome = Box::pin(test(view, &parse_requests(&store, vec![request]).await?, "")).await?;
     show(view, form, outcome).await
 }
 
@@ -105,7 +105,9 @@ pub(super) async fn submit(
         }
         (_, parsed) => {
             match Box::pin(read_checks(&store, &mut form, parsed.map(|(request, _)| request))).await {
-                Ok(checks) if view.caller.performs(&TEST) => outcome = Box::pin(test(&view, &checks)).await,
+                Ok(checks) if view.caller.performs(&TEST) => {
+                    outcome = Box::pin(test(&view, &checks, form.get("group"))).await;
+                }
                 Ok(checks) => match Box::pin(add(&view, &form, &checks)).await {
                     Ok(response) => return Ok(response),
                     Err(error) => outcome = Err(error),
@@ -190,7 +192,7 @@ async fn add(view: &View, form: &FormState, checks: &ParsedChecks) -> Result<Res
         let why = "no agent has this name; correct it, or select Add check again to create the agent";
         return Err(ApiError::field("agent", why).with_status(StatusCode::CONFLICT));
     }
-    let added = add_parsed(&view.caller, checks, form.get("group")).await?;
+    let added = add_parsed(&view.caller, checks, (form.get("group"), "")).await?;
     if added.new && !added.url.is_empty() {
         crate::push::page::url_page(view, ModuleId(added.id), &added.url).await
     } else if added.new || !added.also_added.is_empty() {
@@ -212,12 +214,14 @@ fn summary(module: &Module, test: &CheckTest) -> String {
 }
 
 /// Runs a check and, if it succeeds, those that accompany it.
-async fn test(view: &View, (checks, missing): &ParsedChecks) -> Result<Html, ApiError> {
+async fn test(view: &View, (checks, missing): &ParsedChecks, group: &str) -> Result<Html, ApiError> {
     let (caller, mut companions) = (view.caller.for_operation(&TEST)?, Vec::new());
-    let test = test_run::run_parsed(&caller, checks.first(), missing).await?;
+    let agent = checks.first().and_then(|new| new.agent.as_deref()).unwrap_or_default();
+    let site = crate::sites::vantage::site_of_form(&caller, agent, group).await?;
+    let test = test_run::run_parsed(&caller, checks.first(), missing, &site).await?;
     if test.status == "normal" {
         for new in checks.iter().skip(1) {
-            companions.push((&new.module, test_run::run_parsed(&caller, Some(new), missing).await?));
+            companions.push((&new.module, test_run::run_parsed(&caller, Some(new), missing, &site).await?));
         }
     }
     Ok(html! {

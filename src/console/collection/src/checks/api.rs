@@ -55,13 +55,20 @@ pub(crate) async fn add_many(caller: Caller, body: Bytes) -> ApiResult {
             "a request may contain at most {MAX_BULK_CHECKS} checks; split them into several requests"
         )));
     }
+    let site = request.checks.first().and_then(|check| check.site.as_deref());
+    if request.checks.iter().any(|check| check.site.as_deref() != site) {
+        return Err(ApiError::bad_request(
+            "all checks of a request must have the same site; send one request per site",
+        ));
+    }
+    let site = crate::sites::vantage::parse(site)?;
     if request.validate_only {
         AddChecks(&parse_requests(&caller.store()?, request.checks).await?.0).check()?;
         return Ok(json_response(&AddedChecks::default()));
     }
     let (checks, missing) = parse_and_warn(&caller, request.checks).await?;
     AddChecks(&checks).check()?;
-    let stored = insert_checks(&caller, &checks).await?;
+    let stored = insert_checks(&caller, &checks, &site).await?;
     let new = stored.iter().filter(|(_, new)| *new).count();
     Ok(json_response(&AddedChecks {
         added: stored.len(),

@@ -3,6 +3,7 @@
 use super::agent::{AgentIndex, MissingAgent};
 use super::default_names::{DefaultNames, omits_text, stored_checks};
 use crate::mibs::names::OidResolver;
+use crate::sites::vantage;
 use crate::{placement, push};
 use elpis_access::Permission::ManageCredentials;
 use elpis_api::checks::{AddCheckRequest, AddedCheck};
@@ -16,10 +17,11 @@ use elpis_monitor::check::definition;
 use elpis_monitor::check::plugin::name_shows_argument;
 use elpis_monitor::format::{ellipsize, group_name_for};
 use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
+use elpis_monitor::site::{qualify, selected_by};
 use elpis_monitor::time::Unit;
 use elpis_monitor::{Module, SettingValues, normalize_name};
 use elpis_store::discovery::AddHost;
-use elpis_store::{AddChecks, Group, ModuleRow, NewCheck, ScopedStore};
+use elpis_store::{AddChecks, AddSiteChecks, Group, ModuleRow, NewCheck, ScopedStore};
 use std::collections::{BTreeMap, HashSet};
 
 /// Checks, and those of their agents that do not exist, by name.
@@ -84,6 +86,15 @@ pub(crate) async fn parse_requests(
             .map_err(|invalid| {
                 ApiError::from(if is_bulk { invalid.within(&format!("check {number}")) } else { invalid })
             })?;
+        // Each site has its own host at an address.
+        let (site, target) =
+            (vantage::parse(request.site.as_deref())?, module.check.as_ref().map(|check| &check.target));
+        if let (None, Some(target)) =
+            (&request.agent, target.filter(|one| !["", "auto"].contains(&one.as_str())))
+            && !selected_by(&site).is_empty()
+        {
+            request.agent = Some(qualify(target, &site));
+        }
         parsed.push((request, module));
     }
     let (agents, mut missing) = (read_agents(store, &parsed).await?, BTreeMap::new());
@@ -144,12 +155,13 @@ pub(crate) async fn resolve_agent(
 /// Adds a check. If the agent already has a check of that name, it is left unchanged.
 pub(crate) async fn add_one(caller: &Caller, request: AddCheckRequest) -> Result<AddedCheck, ApiError> {
     let warning = elpis_monitor::setting::definition_warning(&request.check);
+    let site = vantage::parse(request.site.as_deref())?;
     let parsed = parse_and_warn(caller, vec![request]).await?;
     let is_exposed = parsed
         .0
         .iter()
         .any(|new| new.module.module_type.runs_plugin() && name_shows_argument(&new.module.name));
-    let mut added = add_parsed(caller, &parsed, "").await?;
+    let mut added = add_parsed(caller, &parsed, ("", &site)).await?;
     let exposure =
         "Viewers see the plugin's arguments in the check's name. If they contain a secret, rename the check";
     for warning in warning.into_iter().chain(is_exposed.then(|| exposure.to_owned())) {
@@ -165,7 +177,8 @@ pub(crate) async fn parse_and_warn(
     requests: Vec<AddCheckRequest>,
 ) -> Result<ParsedChecks, ApiError> {
     let store = caller.store()?;
-    let is_implied: Vec<bool> = requests.iter().map(|request| request.agent.is_none()).collect();
+    let is_implied: Vec<bool> =
+        requests.iter().map(|request| request.agent.is_none() && request.site.is_none()).collect();
     let (checks, missing) = parse_requests(&store, requests).await?;
     let implied = checks
         .iter()
@@ -192,17 +205,17 @@ pub(crate) async fn parse_and_warn(
     Ok((checks, missing))
 }
 
-/// Adds a check with its companions. See [`insert_in_group`] for `group`.
+/// Adds a check with its companions. See [`insert_in_group`] for `place`.
 pub(crate) async fn add_parsed(
     caller: &Caller,
     (check, missing): &ParsedChecks,
-    group: &str,
+    place: (&str, &str),
 ) -> Result<AddedCheck, ApiError> {
     let store = caller.store()?;
     if check.iter().any(|new| new.module.is_push()) {
         push::urls::require_support(caller.app())?;
     }
-    let added = insert_in_group(caller, check, group).await?;
+    let added = insert_in_group(caller, check, place).await?;
     let (module, new) =
         added.first().ok_or_else(|| ApiError::internal("the database did not add the check; try again"))?;
     let agent = store.resolve_agent(&format!("id:{}", module.agent), caller.now()).await?;
@@ -226,14 +239,16 @@ pub(crate) async fn add_parsed(
 }
 
 /// Adds the checks that a form has defined for one agent, which is created in `group` if necessary. Their community
-/// becomes a credential if the caller may store one. Without a group, this is [`insert_checks`].
+/// becomes a credential if the caller may store one. Without a group, or with a site, this is [`insert_checks`].
 pub(crate) async fn insert_in_group(
     caller: &Caller,
     checks: &[NewCheck],
-    group: &str,
+    (group, site): (&str, &str),
 ) -> Result<Vec<(Module, bool)>, ApiError> {
-    let Some(name) = checks.first().and_then(|new| new.agent.clone()).filter(|_| !group.is_empty()) else {
-        return insert_checks(caller, checks).await;
+    let Some(name) =
+        checks.first().and_then(|new| new.agent.clone()).filter(|_| !group.is_empty() && site.is_empty())
+    else {
+        return insert_checks(caller, checks, site).await;
     };
     let (store, mut checks) = (caller.store()?, checks.to_vec());
     let (existing, groups) =
@@ -243,10 +258,16 @@ pub(crate) async fn insert_in_group(
         .into_iter()
         .find(|one| existing.as_ref().map_or(one.name == group, |agent| agent.group == one.id));
     let group = group.ok_or_else(|| Invalid::field("group", "choose an existing group"))?;
+    let site = match &existing {
+        Some(agent) => store.agent_site(agent.id).await?,
+        None => store.group_site(group.id).await?,
+    };
     let address =
         existing.map_or_else(|| NewCheck::agent_address(&name, checks.iter()), |agent| agent.address);
     let mut credential = None;
-    if caller.access().has_in(ManageCredentials, group.id.0)
+    // The credential would be for that address in the cluster's own network.
+    if site.is_empty()
+        && caller.access().has_in(ManageCredentials, group.id.0)
         && credentials::ensure_supported(caller.app()).is_ok()
     {
         credential = super::community::extract(&store, &mut checks, (&name, &address, &group.name)).await?;
@@ -261,11 +282,12 @@ pub(crate) async fn insert_in_group(
 pub(crate) async fn insert_checks(
     caller: &Caller,
     checks: &[NewCheck],
+    site: &str,
 ) -> Result<Vec<(Module, bool)>, ApiError> {
     let mut stored = Vec::with_capacity(checks.len());
     let mut batches = Batches::new(checks.len(), AddChecks::MAX_CHECKS);
     while let Some(batch) = batches.pending() {
-        match batches.execute(caller, &AddChecks(&checks[batch])).await {
+        match batches.execute(caller, &AddSiteChecks { checks: &checks[batch], site }).await {
             Ok(result) => stored.extend(result.into_iter().flat_map(|result| result.output)),
             Err(error) if stored.is_empty() => return Err(error),
             Err(error) => {

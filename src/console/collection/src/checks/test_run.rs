@@ -1,10 +1,11 @@
 //! Runs a check once without saving it.
 //!
 //! The console runs the test itself, with the network server's prober and limits. Both services have the same network
-//! access and no capabilities: ICMP uses unprivileged ping sockets.
+//! access and no capabilities: ICMP uses unprivileged ping sockets. In a site, a poller runs it.
 
 use super::agent::MissingAgent;
 use super::service::parse_requests;
+use crate::sites::vantage;
 use axum::http::StatusCode;
 use elpis_api::checks::{AddCheckRequest, CheckTest, OfferedMetric, TestCheckRequest, TestedSeries};
 use elpis_console_admin::pinning;
@@ -19,14 +20,14 @@ use elpis_monitor::{
     Agent, Context, FlipFlop, GlobalSettings, Module, ModuleState, Reading, Status, ValueKind,
     format_with_precision, parse_number, process,
 };
-use elpis_probe::{Limits, Outcome, ProbeResult, Prober};
+use elpis_probe::{ProbeRequest, TestRun};
 use elpis_store::NewCheck;
 use elpis_store::credentials::referenced_names;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Maximum number of concurrent test runs of checks.
 const MAX_CHECK_TESTS: usize = 4;
@@ -45,17 +46,22 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_TEXT_LEN: usize = 1000;
 
 pub(super) async fn run(caller: &Caller, request: TestCheckRequest) -> Result<CheckTest, ApiError> {
-    let TestCheckRequest { check, agent, script, ca } = request;
-    let request = AddCheckRequest { check, agent, script, ca, ..AddCheckRequest::default() };
+    let TestCheckRequest { check, agent, script, ca, site } = request;
+    let setting = vantage::parse(site.as_deref())?;
+    let request = AddCheckRequest { check, agent, script, ca, site, ..AddCheckRequest::default() };
     let (checks, missing) = parse_requests(&caller.store()?, vec![request]).await?;
-    run_parsed(caller, checks.first(), &missing).await
+    let agent = checks.first().and_then(|new| new.agent.as_deref()).unwrap_or_default();
+    let stored = caller.store()?.resolve_agent(agent, caller.now()).await?;
+    let site = vantage::choose_site(caller, &setting, stored.as_ref().map(|row| &row.agent)).await?;
+    run_parsed(caller, checks.first(), &missing, &site).await
 }
 
-/// Runs one of the checks that [`parse_requests`] has returned.
+/// Runs one of the checks that [`parse_requests`] has returned, in a site that the caller may use; empty = on this node.
 pub(crate) async fn run_parsed(
     caller: &Caller,
     new: Option<&NewCheck>,
     missing: &BTreeMap<String, MissingAgent>,
+    site: &str,
 ) -> Result<CheckTest, ApiError> {
     let app = caller.app();
     let parsed = new.and_then(|new| Some((new, new.module.check.as_ref()?)));
@@ -73,49 +79,38 @@ pub(crate) async fn run_parsed(
     description.extend(referenced_names(check).iter().map(|name| format!(" with the credential {name}")));
     let name = new.agent.clone().unwrap_or_default();
     let stored = caller.store()?.resolve_agent(&name, app.now()).await?;
+    description += &vantage::describe(site);
     let agent = stored.map_or_else(|| Agent { name, ..Agent::default() }, |row| row.agent);
     let target = if check.target == "auto" { &agent.address } else { &check.target };
-    let mut resolved = caller.store()?.credentials_of(check).await?.resolve(check, target);
+    let mut resolved = caller.store()?.credentials_of(check).await?.resolve_in(check, target, site);
     plugin::add_macros(&mut resolved, &agent, &new.module);
     caller.audit_local_change(&description).await?;
 
-    // No lease is needed, because the result is not recorded.
-    let prober =
-        Prober::new(Limits::default(), Arc::new(|| true)).with_plugin_socket(app.plugin_socket.clone());
-    let started = Instant::now();
-    let probe = Box::pin(prober.run(&resolved, new.module.module_type, target));
-    let result = match timeout(TEST_TIMEOUT, probe).await {
-        Ok(ProbeResult { outcome: Outcome::Data(raw), note, details, .. }) => {
-            let details = details.unwrap_or_default();
-            let status = new.module.reported_status(details.status, &raw);
-            let series =
-                details.series.iter().map(|series| describe_series(&new.module, series, app.now())).collect();
-            let metrics = details.catalog.offers.into_iter().map(|offer| OfferedMetric {
-                select: offer.rule,
-                description: offer.help,
-                modules: offer.modules,
-            });
-            let exporter = details.catalog.template.to_owned();
+    let (started, request) =
+        (Instant::now(), ProbeRequest { check: &resolved, kind: new.module.module_type, target });
+    let TestRun { poller, found } = Box::pin(vantage::of(caller, site).test(request, TEST_TIMEOUT)).await;
+    let result = match found {
+        Ok(value) => {
+            let status = new.module.reported_status(value.status, &value.raw);
+            let offer = |(select, description, modules)| OfferedMetric { select, description, modules };
             CheckTest {
-                series,
-                exporter,
-                metrics: metrics.collect(),
-                ..evaluate(&new.module, raw, status, &note, app.now())
+                series: value
+                    .series
+                    .iter()
+                    .map(|series| describe_series(&new.module, series, app.now()))
+                    .collect(),
+                exporter: value.template,
+                metrics: value.offers.into_iter().map(offer).collect(),
+                ..evaluate(&new.module, value.raw, status, &value.note, app.now())
             }
         }
-        Ok(ProbeResult { outcome: Outcome::Error(why), .. }) => without_value(&why),
-        Ok(ProbeResult { outcome: Outcome::Cancelled, .. }) => {
-            without_value("the test was cancelled; try again")
-        }
-        Err(_) => without_value(&format!(
-            "the test was stopped after {} s without a result; use fewer retries to test this check",
-            TEST_TIMEOUT.as_secs()
-        )),
+        Err(why) => without_value(&why),
     };
     let duration_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     let node = app.node.get().await.ok().and_then(|status| {
         status.nodes.iter().find(|node| Some(node.id) == status.node).map(|node| node.name.clone())
     });
+    let node = if site.is_empty() { node } else { poller };
     let (node, agent) = (node.unwrap_or_default(), new.agent.clone().unwrap_or_default());
     let store = caller.store()?;
     let pin_warning = Box::pin(pinning::service::test_run_warning(&store, &agent, &node, app.now())).await?;

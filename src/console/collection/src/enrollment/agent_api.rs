@@ -48,7 +48,7 @@ fn tentacle_address(console: &str) -> Option<String> {
 }
 
 /// Returns the addresses of the cluster's consoles and Tentacle servers.
-fn servers(app: &App) -> (Vec<String>, Vec<String>) {
+pub(crate) fn servers(app: &App) -> (Vec<String>, Vec<String>) {
     let watch = app.link.map();
     let map = watch.borrow();
     let consoles =

@@ -20,7 +20,7 @@ pub(super) const DEFAULT_LIFETIME_S: u32 = 86_400;
 const HTTPS_PORT: u16 = 443;
 
 /// Parses a host with an optional port into `host:port`. The result is safe inside shell quotes.
-pub(super) fn parse_server(input: &str) -> Result<String, ApiError> {
+pub(crate) fn parse_server(input: &str) -> Result<String, ApiError> {
     let (host, port) = parse_host_port(input.trim()).map_err(|_| {
         ApiError::field("server", "enter the host name or IP address at which agents reach the console, optionally followed by :PORT")
     })?;

@@ -1,6 +1,7 @@
 //! API handlers that browse a device and add its checks.
 
 use super::service;
+use crate::sites::vantage;
 use bytes::Bytes;
 use elpis_api::snmp::AddOfferedChecksRequest;
 use elpis_console_core::auth::Caller;
@@ -13,8 +14,10 @@ use elpis_monitor::time::Unit;
 use elpis_store::AddChecks;
 
 pub(super) async fn browse(caller: Caller, body: Bytes) -> ApiResult {
-    let template = service::parse_device(&parse_body(&body)?)?;
-    Ok(json_response(&service::browse(&caller, template).await?.describe()))
+    let device: elpis_api::snmp::SnmpDevice = parse_body(&body)?;
+    let template = service::parse_device(&device)?;
+    let site = vantage::choose_site(&caller, &vantage::parse(Some(&device.site))?, None).await?;
+    Ok(json_response(&service::browse(&caller, template, &site).await?.describe()))
 }
 
 pub(super) async fn add(caller: Caller, body: Bytes) -> ApiResult {
@@ -25,7 +28,15 @@ pub(super) async fn add(caller: Caller, body: Bytes) -> ApiResult {
         return Err(ApiError::bad_request(text));
     }
     let template = service::parse_device(&device)?;
-    let device = service::browse(&caller, template).await?;
+    let setting = vantage::parse(Some(&device.site))?;
+    let stored = match &agent {
+        Some(name) => caller.store()?.resolve_agent(name, caller.now()).await?,
+        None => None,
+    };
+    let site = vantage::choose_site(&caller, &setting, stored.as_ref().map(|row| &row.agent)).await?;
+    let device = service::browse(&caller, template, &site).await?;
+    let agent =
+        agent.or_else(|| (!site.is_empty()).then(|| elpis_monitor::site::qualify(device.host(), &site)));
     let mut is_selected: Vec<bool> =
         device.offers.iter().map(|offer| recommended && offer.is_recommended).collect();
     for pattern in &names {
@@ -42,5 +53,7 @@ pub(super) async fn add(caller: Caller, body: Bytes) -> ApiResult {
             return Err(ApiError::bad_request(text));
         }
     }
-    Ok(json_response(&service::add(&caller, &device, &is_selected, (agent, ""), interval_s).await?))
+    Ok(json_response(
+        &service::add(&caller, &device, &is_selected, (agent, ("", &setting)), interval_s).await?,
+    ))
 }

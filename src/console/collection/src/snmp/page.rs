@@ -81,7 +81,9 @@ pub(super) async fn browse(
             );
         }
     };
-    let mut device = match service::browse(&view.caller, template).await {
+    let site =
+        crate::sites::vantage::site_of_form(&view.caller, form.get("agent"), form.get("group")).await?;
+    let mut device = match service::browse(&view.caller, template, &site).await {
         Ok(device) => device,
         Err(error) => return Ok((error.status, render_form(&view, &form, &error.message)).into_response()),
     };
@@ -140,7 +142,7 @@ pub(super) async fn add(view: View, CsrfForm(input): CsrfForm<SettingValues>) ->
             &view.caller,
             &device,
             &is_selected,
-            (agent, form.get("group")),
+            (agent, (form.get("group"), "")),
             interval_s.unwrap_or(0),
         )
         .await

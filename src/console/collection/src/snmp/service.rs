@@ -3,6 +3,7 @@
 use super::offers::{self, Offer};
 use crate::checks::service::{insert_in_group, resolve_agent};
 use crate::checks::test_run::acquire_permit;
+use crate::sites::vantage;
 use elpis_api::snmp::{AddedOfferedChecks, BrowsedDevice, SnmpDevice};
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
@@ -10,11 +11,10 @@ use elpis_i18n::Language;
 use elpis_monitor::check::definition::{self, parse_host_port};
 use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
 use elpis_monitor::{Check, Module, SettingValues};
-use elpis_probe::{Limits, ProbeRequest, Prober};
+use elpis_probe::ProbeRequest;
 use elpis_store::credentials::referenced_names;
 use elpis_store::{AddChecks, NewCheck, ScopedStore};
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Timeout for all walks of a device.
@@ -73,21 +73,21 @@ pub(super) fn parse_device(device: &SnmpDevice) -> Result<Module, Invalid> {
     Ok(module)
 }
 
-pub(super) async fn browse(caller: &Caller, template: Module) -> Result<Device, ApiError> {
+/// Reads a device from a site; empty = from this node.
+pub(super) async fn browse(caller: &Caller, template: Module, site: &str) -> Result<Device, ApiError> {
     let check = template.check.as_ref().ok_or_else(|| ApiError::internal("the device has no address"))?;
     let _permit = acquire_permit(caller.app())?;
     let port = if check.port == 0 { String::new() } else { format!(" port {}", check.port) };
-    let mut description = format!("browsed the SNMP device {}{port}", check.target);
+    let mut description =
+        format!("browsed the SNMP device {}{port}{}", check.target, vantage::describe(site));
     description.extend(referenced_names(check).iter().map(|name| format!(" with the credential {name}")));
-    let resolved = caller.store()?.credentials_of(check).await?.resolve(check, &check.target);
+    let resolved = caller.store()?.credentials_of(check).await?.resolve_in(check, &check.target, site);
     caller.audit_local_change(&description).await?;
 
-    // No lease is needed, because no sample is recorded.
-    let (prober, roots) = (Prober::new(Limits::default(), Arc::new(|| true)), offers::roots());
+    let (vantage, roots) = (vantage::of(caller, site), offers::roots());
     let request = ProbeRequest { check: &resolved, kind: template.module_type, target: &check.target };
-    let walk = Box::pin(prober.walk_snmp(request, &roots, BROWSE_TIMEOUT))
-        .await
-        .map_err(|why| ApiError::bad_request(why.text))?;
+    let walk =
+        Box::pin(vantage.walk_snmp(request, &roots, BROWSE_TIMEOUT)).await.map_err(ApiError::bad_request)?;
     // An offer's name and description are stored in its module.
     let mut offers = Language::ENGLISH.with(|| offers::offer_checks(&walk));
     let (name, description) = offers::identify(&walk);
@@ -144,7 +144,7 @@ pub(super) async fn add(
     caller: &Caller,
     device: &Device,
     is_selected: &[bool],
-    (agent, group): (Option<String>, &str),
+    (agent, place): (Option<String>, (&str, &str)),
     interval_s: u32,
 ) -> Result<AddedOfferedChecks, ApiError> {
     let selected: Vec<&Offer> = device
@@ -169,7 +169,7 @@ pub(super) async fn add(
             .map_err(|why| ApiError::bad_request(format!("{}: {why}", offer.name)))?;
         checks.push(NewCheck { agent: Some(agent.clone()), module: Module { interval_s, ..module } });
     }
-    let stored = insert_in_group(caller, &checks, group).await?;
+    let stored = insert_in_group(caller, &checks, place).await?;
     let created: Vec<String> =
         stored.into_iter().filter_map(|(module, is_new)| is_new.then_some(module.name)).collect();
     let unchanged = checks.len() - created.len();

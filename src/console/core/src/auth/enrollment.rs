@@ -34,6 +34,16 @@ pub fn unusable_token(state: Option<TokenState>) -> ApiError {
 
 /// Returns the token with this secret, whatever its state. Unknown secrets are rate-limited per address.
 pub async fn find_token(app: &App, secret: &Secret, address: Option<IpAddr>) -> Result<Token, ApiError> {
+    let lookup = async { Ok(app.db.store()?.enrollment_token(secret).await?) };
+    limit_failures(app, address, lookup).await?.ok_or_else(|| unusable_token(None))
+}
+
+/// Looks a token up, unless too many from this address were unknown.
+pub(super) async fn limit_failures<T>(
+    app: &App,
+    address: Option<IpAddr>,
+    lookup: impl Future<Output = Result<Option<T>, ApiError>>,
+) -> Result<Option<T>, ApiError> {
     let client = address.map_or_else(String::new, |ip| ip.to_string());
     let count_attempt = || {
         app.token_limiter.start_attempt(&client, app.now()).map_err(|wait_s| {
@@ -45,17 +55,27 @@ pub async fn find_token(app: &App, secret: &Secret, address: Option<IpAddr>) -> 
     // Attempts in progress do not count, because many machines behind one address may enroll at once.
     count_attempt()?;
     app.token_limiter.cancel_attempt(&client);
-    if let Some(token) = app.db.store()?.enrollment_token(secret).await? {
-        return Ok(token);
+    let found = lookup.await?;
+    if found.is_none() {
+        count_attempt()?;
+        tracing::warn!(address = client, "refused an unknown enrollment token");
     }
-    count_attempt()?;
-    tracing::warn!(address = client, "refused an unknown enrollment token");
-    Err(unusable_token(None))
+    Ok(found)
 }
 
 fn caller(app: &Arc<App>, token: u32, request: &SignedRequest, operation: &'static Operation) -> Caller {
+    signer(app, format!("enrollment token {token}"), request, operation)
+}
+
+/// Returns the caller for a signed request that is authorized for one operation. `name` stands for it in the audit log.
+pub(super) fn signer(
+    app: &Arc<App>,
+    name: String,
+    request: &SignedRequest,
+    operation: &'static Operation,
+) -> Caller {
     let principal = Principal {
-        name: format!("enrollment token {token}"),
+        name,
         auth_method: "token",
         address: request.address.map_or_else(String::new, |ip| ip.to_string()),
         access: Access::in_all_groups(&[operation.permission]).into(),

@@ -41,6 +41,8 @@ pub struct Plan {
     pub remaining: Object,
     /// The credentials, plugins, groups and agents. They are applied before the steps, in batches if there are many.
     pub inventory: Config,
+    /// The sites, which precede the inventory in every transaction, because its groups and agents refer to them.
+    pub sites: Vec<elpis_store::sites::SaveSite>,
     /// The time zone that the file sets for the cluster.
     pub zone: Option<TimeZone>,
     /// The password policy that the file sets.
@@ -70,6 +72,7 @@ impl Plan {
             dry_run,
             remaining: sections,
             inventory: Config::default(),
+            sites: Vec::new(),
             zone: None,
             password_policy: None,
             mib_index: None,

@@ -23,8 +23,8 @@ const REDACTED: &str = "[redacted]";
 const CLIENT_DISCONNECTED: u16 = 499;
 /// The paths that agents, load balancers and browsers request automatically. Their successes are logged at the debug
 /// level, because they would displace everything else from the journal.
-const ROUTINE_PREFIXES: [&str; 6] =
-    ["/agent/", "/healthz", "/metrics", push_urls::PATH_PREFIX, "/static/", "/status/"];
+const ROUTINE_PREFIXES: [&str; 7] =
+    ["/agent/", "/healthz", "/metrics", "/poller/", push_urls::PATH_PREFIX, "/static/", "/status/"];
 
 /// An address may log this many lines at once, and then one per [`ADDRESS_INTERVAL`].
 const ADDRESS_BURST: u32 = 300;

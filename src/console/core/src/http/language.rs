@@ -15,7 +15,9 @@ use std::sync::Arc;
 
 /// Returns whether programs read the responses for a path, which are therefore the same for everybody.
 fn is_for_programs(path: &str) -> bool {
-    ["/api/", "/agent/", "/static/", push_urls::PATH_PREFIX].iter().any(|prefix| path.starts_with(prefix))
+    ["/api/", "/agent/", "/poller/", "/static/", push_urls::PATH_PREFIX]
+        .iter()
+        .any(|prefix| path.starts_with(prefix))
         || ["/healthz", "/metrics", pandora_api::PATH, remote_sessions::RELAY_PATH].contains(&path)
 }
 

@@ -42,7 +42,10 @@ impl Details {
             .find(|(id, _)| *id == row.agent.os)
             .map_or_else(String::new, |(_, name)| name);
         let identity = Box::pin(enrollment::identity_line(view, &row.agent.name)).await?;
-        let pin = pinning::summary::fact(view, store.effective_pin(id).await?.as_ref());
+        let pin = match store.agent_site(id).await?.as_str() {
+            "" => pinning::summary::fact(view, store.effective_pin(id).await?.as_ref()),
+            site => html! { dt { "Site" } dd { (site) } },
+        };
         let policies = Box::pin(elpis_console_collection::policies::origin::agent_fact(&store, id)).await?;
         let fields = display_all(&store.custom_field_definitions().await?, &overrides.fields, &info.fields);
         let facts = facts(view, row, &system, (&info, &overrides, &fields), (&identity, &pin, &policies));

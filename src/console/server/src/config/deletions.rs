@@ -40,6 +40,7 @@ const BY_NAME: &[ByName] = &[
     (POLICIES, |name, _| DeletePolicy { name, removal: Removal::Delete }.into()),
     ("roles", |name, actor| store::access::DeleteRole { actor: actor.clone(), name }.into()),
     ("rules", |name, _| store::DeleteRule(name).into()),
+    ("sites", |name, _| store::sites::DeleteSite(name).into()),
     ("status_pages", |name, _| store::status_pages::DeleteStatusPage(name).into()),
     ("sync_remotes", |name, _| store::DeleteSyncRemote(name).into()),
     ("templates", |name, _| store::templates::DeleteTemplate(name).into()),

@@ -193,15 +193,18 @@ fn into_transactions(plan: &mut Plan) -> Result<Vec<Vec<ConfigStep>>, ApiError> 
     inventory.check()?;
     let mut steps = std::mem::take(&mut plan.steps);
     steps.append(&mut plan.late_steps);
+    let transaction = |inventory, later: Vec<ConfigStep>| -> Vec<ConfigStep> {
+        let sites =
+            plan.sites.iter().map(|site| ConfigStep::new(&format!("site {}", site.name), site.clone()));
+        sites.chain([ConfigStep::new("", inventory)]).chain(later).collect()
+    };
     if inventory.fits_one_transaction() {
-        steps.insert(0, ConfigStep::new("", inventory));
-        return Ok(vec![steps]);
+        return Ok(vec![transaction(inventory, steps)]);
     }
     let mut transactions: Vec<_> =
-        inventory.batches().into_iter().map(|batch| vec![ConfigStep::new("", batch)]).collect();
+        inventory.batches().into_iter().map(|batch| transaction(batch, Vec::new())).collect();
     if !steps.is_empty() {
-        steps.insert(0, ConfigStep::new("", inventory.subset(&plan.referenced_modules)));
-        transactions.push(steps);
+        transactions.push(transaction(inventory.subset(&plan.referenced_modules), steps));
     }
     Ok(transactions)
 }
@@ -251,7 +254,7 @@ mod tests {
         let unaffected = "acme alert_commands audit_stream backups channels credentials custom_fields delivery discovery \
             groups history identity_providers incident_sources menu_links mibs news on_call_overrides pandora_api \
             password_policy plugins policies remote_recording remote_targets report_schedules retention roles settings \
-            sign_in sql_access sync_remotes templates trap_filters trap_rules trap_settings trap_users users";
+            sign_in sites sql_access sync_remotes templates trap_filters trap_rules trap_settings trap_users users";
         let (translated, mut keys, mut missing) = (former_names::translated_keys(), Vec::new(), Vec::new());
         for section in sections(&crate::features::FEATURES) {
             add_keys(section.key, &(section.schema)(), &mut keys);

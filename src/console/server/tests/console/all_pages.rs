@@ -125,6 +125,12 @@ const PAGES: &[&str] = &[
     "/export",
     "/export/new?protocol=influxdb2",
     "/export/metrics",
+    "/sites",
+    "/sites/new",
+    "/sites/branch-1/pollers",
+    "/sites/branch-1/edit",
+    "/sites/branch-1/delete",
+    "/sites/branch-1/pollers/edge/revoke",
     "/sync",
     "/sync/new",
     "/sync/plant/delete",
@@ -220,6 +226,7 @@ pub(crate) async fn prepare(world: &World, driver: &Driver) -> (String, Vec<Stri
     fixtures::add_alerts(world).await;
     fixtures::add_problem_records(world).await;
     crate::sync::add_remotes(world).await;
+    crate::sites::add_site(world).await;
     crate::export::add_target(world).await;
     crate::credentials::add_used_credential(world).await;
     crate::discovery::add_task(world).await;

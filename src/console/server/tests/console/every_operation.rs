@@ -92,6 +92,11 @@ POST /snmp/checks {"device": {"target": "$SNMPD"}, "names": ["Uptime"], "agent":
 POST /sync/remotes {"name": "plant", "address": "$SERVER", "timeout": 1}
 PATCH /sync/remotes/plant {"interval": "1 min"}
 POST /sync/remotes/plant/test
+POST /sites {"name": "branch-2", "description": "Second floor"}
+PATCH /sites/branch-2 {"description": "Third floor"}
+GET /sites/branch-1
+POST /sites/branch-2/token
+POST /sites/branch-1/pollers/edge/revoke
 POST /export/targets {"name": "metrics", "protocol": "prometheus", "address": "http://$SERVER", "timeout": 1}
 PATCH /export/targets/metrics {"modules": "CPU*"}
 POST /export/targets/metrics/test
@@ -233,6 +238,7 @@ DELETE /history/hold
 DELETE /tokens/ci?user=kim
 DELETE /users/kim
 DELETE /sync/remotes/plant
+DELETE /sites/branch-2
 DELETE /credentials/lab
 PUT /mibs/a.mib {"content": "QSBERUZJTklUSU9OUyA6Oj0gQkVHSU4gRU5E"}
 GET /mibs/a.mib
@@ -429,6 +435,7 @@ async fn every_operation_matches_its_schemas() {
     crate::admission::add_pending_and_inventory(&world).await;
     crate::remote_access::add_targets_and_sessions(&world).await;
     crate::traps::add_traps(&world).await;
+    crate::sites::add_site(&world).await;
     crate::traps::add_configuration(&world).await;
     crate::traps::add_alert(&world).await;
     crate::policies::add_policy(&world).await;

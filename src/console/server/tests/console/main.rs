@@ -94,6 +94,7 @@ mod second_factor;
 mod secrets;
 mod share_links;
 mod sign_in;
+mod sites;
 mod sla;
 mod snmp;
 #[path = "../../../../integrations/probe/tests/local/snmpd.rs"]

@@ -127,6 +127,7 @@ impl ModuleFacts<'_> {
             status: self.status,
             since: self.since,
             is_explained: false,
+            is_cut_off: false,
             sampled_at: 0,
         })
     }
@@ -139,7 +140,10 @@ impl ModuleFacts<'_> {
                 reason @ (NoLongerReported | NoFirstValue | NoSeries | LimitReached | Discarded | Retired
                 | Imported | Dismissed),
             ) => Some(reason),
-            Some(Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode) => None,
+            Some(
+                Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode
+                | SiteUnreachable,
+            ) => None,
             None if self.status != Status::NotInit => None,
             None => {
                 // A counter needs two readings, and an asynchronous module waits for something to happen.

@@ -245,7 +245,8 @@ fn lists_missing_data_that_lasts() {
         use MissingData::*;
         let expected = match reason {
             LimitReached => Some(GapKind::LimitReached),
-            Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode => None,
+            Interrupted | Unreliable | Removed | Unmet | SourceFailed | Undefined | SafeMode
+            | SiteUnreachable => None,
             _ => Some(GapKind::NoValue),
         };
         assert_eq!(kinds("exporter_data", reason.label()), Vec::from_iter(expected), "{reason:?}");

@@ -50,6 +50,8 @@ pub struct ModuleOutline {
     pub since: i64,
     /// Whether it is unknown for a [known reason](crate::MissingData), or because a sample said so.
     pub is_explained: bool,
+    /// Whether it is unknown because its site is lost.
+    pub is_cut_off: bool,
     /// When a recent sample arrived. Samples that changed nothing may be newer.
     pub sampled_at: i64,
 }
@@ -70,6 +72,7 @@ impl ModuleOutline {
             since: state.last_status_change,
             is_explained: (module.is_reported() && state.known_status == Status::Unknown)
                 || state.missing_data().is_some(),
+            is_cut_off: crate::site::is_unreachable(state.status, &state.last_error),
             sampled_at: state.utimestamp,
         })
     }

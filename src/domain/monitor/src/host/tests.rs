@@ -15,6 +15,7 @@ fn outline(id: u32, module_type: &str, status: Status) -> ModuleOutline {
         status,
         since: 700,
         is_explained: false,
+        is_cut_off: false,
         sampled_at: 100,
     }
 }

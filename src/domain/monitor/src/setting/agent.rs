@@ -35,6 +35,9 @@ pub struct AgentOverrides {
     /// Whether other nodes run the checks that the pinned nodes cannot.
     #[serde(rename = "pin_fallback", skip_serializing_if = "std::ops::Not::not")]
     pub has_pin_fallback: bool,
+    /// The [site](crate::site::parse_setting) whose pollers run the agent's checks; empty = the group's setting applies.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub site: String,
     /// The agent's tags.
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
@@ -337,6 +340,15 @@ pub static AGENT_SETTINGS: &[Setting<AgentSettings>] = &[
             a.overrides.safe_mode = parse_line(input, 600)?;
             Ok(())
         },
+    },
+    Setting {
+        name: "site",
+        label: "Site",
+        help: "The site whose pollers run the agent's checks; empty = that of its group, cluster = the cluster's nodes",
+        field_type: FieldType::Text,
+        applies_to: always,
+        get: |a| a.overrides.site.clone(),
+        set: |a, input| crate::site::parse_setting(input).map(|site| a.overrides.site = site),
     },
     Setting {
         name: "pinned_nodes",

@@ -21,6 +21,7 @@ const PARENTS: &[(&str, &str)] = &[
     ("menu-link", "Add links to the console's menu"),
     ("news", "Post news on the start page of the console"),
     ("pandora-api", "Serve the api.php of Pandora FMS to existing scripts"),
+    ("site", "Monitor remote networks through pollers"),
 ];
 
 /// The path parameters that are numbers.

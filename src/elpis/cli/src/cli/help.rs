@@ -32,6 +32,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "share",
             "status-page",
             "group",
+            "site",
             "sync",
             "alert",
             "settings",
@@ -57,7 +58,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Moving from Pandora FMS", &["import", "pandora-api"]),
-    ("Tools", &["support-bundle", "tentacle-client", "dev", "completion"]),
+    ("Tools", &["support-bundle", "tentacle-client", "poller", "dev", "completion"]),
 ];
 
 /// The commands that systemd starts. The help omits them.

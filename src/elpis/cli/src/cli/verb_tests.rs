@@ -44,6 +44,7 @@ const OTHER_VERBS: &[(&str, &str)] = &[
     ("database sql-access new-password", "it replaces a secret"),
     ("node remove", "the machine leaves the cluster"),
     ("remote session end", "its record stays"),
+    ("site revoke", "it ends the access of a poller, and the site stays"),
     ("user revoke", "it is the opposite of `grant`"),
 ];
 

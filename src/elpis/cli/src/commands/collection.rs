@@ -11,6 +11,7 @@ pub(crate) mod export;
 pub(crate) mod mibs;
 pub(crate) mod policies;
 pub(crate) mod run_history;
+pub(crate) mod sites;
 pub(crate) mod snmp;
 pub(crate) mod sync;
 pub(crate) mod templates;
@@ -29,6 +30,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         export::specs(),
         mibs::specs(),
         policies::specs(),
+        sites::specs(),
         sync::specs(),
         templates::specs(),
     ];

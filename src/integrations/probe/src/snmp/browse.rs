@@ -1,7 +1,7 @@
 //! Reads several tables of a device, so that a user can choose what to monitor.
 
 use super::query::parse_oid;
-use super::walk::{Listing, SnmpColumn, WalkError, walk_first};
+use super::walk::{Listing, MAX_OBJECTS, MAX_VALUE_CHARS, SnmpColumn, WalkError, walk_first};
 use super::{Connection, Job};
 use crate::credentials::{self, Secrets};
 use crate::{Failure, ProbeError, ProbeJob, ProbeRequest, Prober};
@@ -13,9 +13,11 @@ use tokio::time::Instant;
 
 /// Number of concurrent walks of one device.
 const CONCURRENT_WALKS: usize = 3;
+/// Maximum length of an OID (RFC 2578).
+const MAX_ARCS: usize = 128;
 
 /// The result of walking a device.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SnmpWalk {
     /// The objects below each OID that was read completely.
     pub columns: BTreeMap<String, SnmpColumn>,
@@ -26,6 +28,15 @@ pub struct SnmpWalk {
 }
 
 impl SnmpWalk {
+    /// Returns whether a walk could have had this result. A poller's may not be genuine.
+    pub(crate) fn is_within_limits(&self) -> bool {
+        let is_object = |(index, value): (&Vec<u32>, &String)| {
+            index.len() <= MAX_ARCS && value.len() <= 8 * MAX_VALUE_CHARS
+        };
+        let is_column = |column: &SnmpColumn| column.len() <= MAX_OBJECTS && column.iter().all(is_object);
+        self.columns.values().all(is_column)
+    }
+
     fn add(&mut self, root: &str, listing: Listing) {
         self.columns.insert(root.to_owned(), listing.column);
         self.warnings

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of objects in one walk.
-const MAX_OBJECTS: usize = 10_000;
+pub(super) const MAX_OBJECTS: usize = 10_000;
 /// Maximum length of a value, in characters. The standard MIBs allow 255 bytes for a name.
-const MAX_VALUE_CHARS: usize = 300;
+pub(super) const MAX_VALUE_CHARS: usize = 300;
 /// Number of objects per request, until the device fails to return that many.
 pub(super) const OBJECTS_PER_REQUEST: usize = 25;
 

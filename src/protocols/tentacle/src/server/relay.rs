@@ -16,8 +16,8 @@ use tokio_util::task::TaskTracker;
 
 /// Timeout for connecting to the other node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of concurrent relay connections. The network server has one to each of up to 63 other nodes.
-const MAX_CONNECTIONS: usize = 128;
+/// Maximum number of concurrent relay connections. The network server and each poller have one to every other node.
+const MAX_CONNECTIONS: usize = 8_192;
 
 /// Binds the socket for local services, creating its directory if necessary.
 pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {

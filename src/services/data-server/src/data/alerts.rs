@@ -5,6 +5,7 @@ mod aggregates;
 mod dismissal;
 mod imported;
 mod safe_mode;
+mod sites;
 #[cfg(test)]
 mod tests;
 
@@ -57,6 +58,7 @@ pub(super) struct Alerts {
     /// See [`AlertingConfig::has_waiting_imports`].
     has_waiting_imports: bool,
     inherited_gaps: InheritedGaps,
+    sites: sites::SiteHolds,
     /// Output buffer, reused between evaluations.
     output: Output,
 }
@@ -77,6 +79,7 @@ impl Alerts {
             changed_checks: BTreeSet::new(),
             has_waiting_imports,
             inherited_gaps,
+            sites: sites::SiteHolds::default(),
             output: Output::default(),
         }
     }
@@ -316,6 +319,9 @@ impl Alerts {
         (ctx, now_ms): EvalContext<'_>,
         batch: &mut BatchBuilder,
     ) {
+        if self.sites.defer(agent, index, cause, ctx.now) {
+            return;
+        }
         let CachedAgent { agent, modules, alerts, .. } = agent;
         let Some(cached) = modules.get_mut(index) else { return };
         if cached.applicable_rules.generation != Some(self.generation) {

@@ -6,7 +6,7 @@ use super::incoming::IncomingReport;
 use super::metrics::{FurtherValue, limit_new_modules};
 use super::poison::{PoisonState, check_result_key};
 use super::reports::Reports;
-use super::sources::{DeliveredCheck, Delivery, SourceMessage};
+use super::sources::{DeliveredCheck, Delivery, Receipt, SourceMessage};
 use super::subscriptions::{Subscriptions, agent_checks};
 use crate::agent_cache::NodePin;
 use crate::lag;
@@ -17,12 +17,14 @@ use elpis_monitor::{
 };
 use elpis_source_api::CheckResult;
 use elpis_store::{AgentUpdate, LoadedAgent, ServerKind};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// Maximum interval between updates of the last contact in the agent's row, in seconds.
 const MAX_CONTACT_UPDATE_INTERVAL_S: i64 = 30;
+/// Stands for all pollers in the run history, which has a row per batch and name.
+static POLLERS: LazyLock<Arc<str>> = LazyLock::new(|| "pollers".into());
 
 /// The stage that assigns checks to sources and takes their results to the evaluation.
 pub(super) struct Checks {
@@ -52,6 +54,9 @@ impl Checks {
         let id = loaded.agent.id;
         let had_checks = eval.cache.get(id).is_some_and(|cached| !agent_checks(cached).checks.is_empty());
         let previous_nodes = eval.cache.get(id).map(|cached| cached.pinned_nodes.clone()).unwrap_or_default();
+        if let Some(cached) = eval.cache.get(id).filter(|cached| cached.site != loaded.site) {
+            self.subscriptions.withdraw_from_site(&cached.site, cached);
+        }
         eval.cache_agent(loaded);
         let Some(cached) = eval.cache.get(id) else { return };
         if had_checks || !agent_checks(cached).checks.is_empty() {
@@ -77,6 +82,9 @@ impl Checks {
                 self.subscriptions.add(id, sender, owned);
             }
             SourceMessage::CheckTypes(id, names) => self.subscriptions.set_check_types(id, names),
+            SourceMessage::Poller(id, state) => {
+                self.subscriptions.set_poller_state(id, state, eval.env.now());
+            }
             SourceMessage::Subscribe(id, shards, pinned) => {
                 let new = self.subscriptions.subscribe(id, &shards, &pinned, eval.env.now());
                 let active = Vec::from_iter(new.into_iter().filter(|shard| eval.shards.is_active(*shard)));
@@ -95,7 +103,8 @@ impl Checks {
         let now_ms = eval.env.now_ms();
         let now = now_ms.div_euclid(1000);
         self.apply_verdicts(eval, queue, now);
-        let Some(Delivery { receipt, run, checks, reports }) = self.delivery.take() else { return };
+        let Some(Delivery { receipt, run, mut checks, reports }) = self.delivery.take() else { return };
+        remove_foreign_results(eval, &mut checks, &receipt);
         for report in reports {
             queue.waiting.push_back(IncomingReport::from_source(receipt.part(), &run, report, now_ms));
         }
@@ -163,11 +172,17 @@ impl Checks {
             return None;
         }
         let index = agent.module_index(result.module)?;
+        // A replay may consist of duplicates, so they must be cheap.
+        if result.slot <= agent.modules.get(index)?.state.last_slot {
+            return None;
+        }
+        eval.alerts.restore_check(agent, index, now, &mut eval.batches.open.builder);
         let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
         if let Some(details) = details.as_mut() {
             limit_new_modules(agent, &agent.modules.get(index)?.settings, details, &mut result.note);
         }
-        let pin = NodePin { nodes: &agent.pinned_nodes, has_fallback: agent.has_pin_fallback };
+        let pin =
+            NodePin { site: &agent.site, nodes: &agent.pinned_nodes, has_fallback: agent.has_pin_fallback };
         let cached = agent.modules.get_mut(index)?;
         if cached.settings.disabled || agent.agent.disabled || !cached.settings.is_polled() {
             return None;
@@ -182,11 +197,10 @@ impl Checks {
         let mut confirmed = None;
         let outcome = match value {
             // Paused by safe mode: record only that the check ran.
-            _ if is_paused && result.slot > cached.state.last_slot => {
+            _ if is_paused => {
                 let state = ModuleState { last_slot: result.slot, ..cached.state.clone() };
                 Outcome { state, state_row_changed: true, ..Outcome::default() }
             }
-            _ if is_paused => return None,
             Ok(raw) => {
                 let given_status =
                     details.as_ref().and_then(|details| module.reported_status(details.status, &raw));
@@ -233,7 +247,9 @@ impl Checks {
                 Coverage::Monitored(since) | Coverage::Running(since) => {
                     Some(since.max(agent.monitored_since) <= cached.state.utimestamp)
                 }
-                Coverage::Unsupported(_) | Coverage::PinnedNodesUnavailable(_) => None,
+                Coverage::Unsupported(_) | Coverage::PinnedNodesUnavailable(_) | Coverage::SiteAbsent(_) => {
+                    None
+                }
             }
         };
         let is_stretched =
@@ -253,7 +269,8 @@ impl Checks {
             eval.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
         let remote_node = (**node != *eval.env.server.link.welcome().name).then_some(node);
-        batch.record_execution(result.module, result.slot, result.forced, remote_node);
+        let runner = if agent.site.is_empty() { remote_node } else { Some(&*POLLERS) };
+        batch.record_execution(result.module, result.slot, result.forced, runner);
         batch.record_contact(id, ServerKind::Network, remote_node);
         if is_contact && eval.env.settings.record_contacts {
             // The processing time varies, so it could put consecutive results into one minute and none into the next.
@@ -282,6 +299,25 @@ impl Checks {
             eval.record_metrics(result.module, (result.slot, stretched_s), FurtherValue::all(*details));
         }
         Some(())
+    }
+}
+
+/// Discards a poller's results for agents outside its site, and has its gateway audit them.
+fn remove_foreign_results(eval: &Evaluation, checks: &mut Vec<DeliveredCheck>, receipt: &Receipt) {
+    let site = elpis_monitor::site::site_of(receipt.node());
+    if site.is_empty() {
+        return;
+    }
+    let mut refused = Vec::new();
+    checks.retain(|(result, ..)| {
+        // A deleted module is ignored like any source's.
+        let Some((agent, _)) = eval.cache.module(result.module) else { return true };
+        let is_own = agent.site == site && agent.shard == result.shard;
+        refused.extend((!is_own && agent.former_site != site).then_some(result.module));
+        is_own
+    });
+    if !refused.is_empty() {
+        receipt.refuse(refused);
     }
 }
 

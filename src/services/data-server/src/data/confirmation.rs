@@ -212,7 +212,7 @@ impl Checks {
     }
 
     pub(super) fn remove_source(&mut self, eval: &Evaluation, id: u64) {
-        if let Some(node) = self.subscriptions.remove(id) {
+        if let Some(node) = self.subscriptions.remove(id, eval.env.now()) {
             self.confirmations.state.disconnect(&node, &LaneView(&eval.cache, &self.subscriptions));
         }
     }
@@ -323,7 +323,8 @@ impl Checks {
         let Confirmations { state, last_errors, .. } = &mut self.confirmations;
         last_errors.retain(|check, _| state.is_watching(*check));
         let unreachable = self.confirmations.state.unreachable().filter_map(|(node, check)| {
-            let (agent, cached) = eval.cache.module(ModuleId(check))?;
+            let (agent, cached) =
+                eval.cache.module(ModuleId(check)).filter(|(agent, _)| agent.site.is_empty())?;
             let target = losses::host(&agent.agent, &cached.settings);
             let interval_s = effective_interval(&agent.agent, &cached.settings);
             Some(UnreachableTargets {

@@ -10,7 +10,7 @@ use super::reports::Reports;
 use super::sources::{Receipt, SourceMessage};
 use super::spool_reader::ReaderPanicked;
 use super::writer::{Batches, WriteJob, WriteOutcome};
-use crate::agent_cache::NodePin;
+use crate::agent_cache::{NodePin, is_probed};
 use crate::context::InitialAlerting;
 use crate::loader::LoadResult;
 use crate::shard_load::LoadScan;
@@ -109,6 +109,10 @@ impl Lane {
         let is_active = |shard| self.eval.shards.is_active(shard);
         self.checks.subscriptions.finish_takeovers(&self.eval.cache, is_active);
         self.checks.subscriptions.reassign_pinned(&self.eval.cache, is_active);
+        self.checks.subscriptions.reassign_sites(&self.eval.cache, is_active);
+        for (site, is_current) in self.checks.subscriptions.take_site_transitions() {
+            self.eval.alerts.set_site_current(site, is_current);
+        }
         self.submit_batch();
         self.detect_unknown();
         let Lane { ownership, checks, reports, eval, .. } = self;
@@ -210,10 +214,13 @@ impl Lane {
         // Missing data means nothing for a check whose shard has no source.
         let coverage = |shard, pin: NodePin<'_>, module: &Module| match &module.check {
             Some(_) => match checks.subscriptions.coverage(shard, pin, module) {
-                coverage if !checks.subscriptions.is_in_flight(module.id) => coverage,
+                coverage if !checks.subscriptions.is_in_flight(pin.site, module.id) => coverage,
                 Some(Coverage::Monitored(since)) => Some(Coverage::Running(since)),
                 _ => None,
             },
+            None if !pin.site.is_empty() && is_probed(module) => {
+                checks.subscriptions.site_coverage(pin.site, module)
+            }
             None => Some(Coverage::Monitored(0)),
         };
         let write = |agent: &Agent, module: &Module, outcome| batch.add_outcome(agent, module, outcome);

@@ -2,17 +2,20 @@
 //! lane of its shard.
 
 use super::LANES;
+use super::site_requests::Switchboard;
 use crate::session::run_in_session;
 use elpis_monitor::check::CHECK_TYPES;
 use elpis_monitor::check::metrics::Series;
 use elpis_monitor::plugin::output::CheckDetails;
 use elpis_source_api::{
-    CheckResult, ClusterReport, FrameReader, OLDEST_VERSION, Reading, RepeatResult, Report, TimedFailure,
-    ToDataServer, ToSource, VERSION, WireError, encode_frame,
+    CheckResult, ClusterReport, FrameReader, OLDEST_VERSION, PollerState, Reading, RepeatResult, Report,
+    TimedFailure, ToDataServer, ToSource, VERSION, WireError, encode_frame,
 };
+use std::cell::RefCell;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -22,8 +25,8 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of concurrent source connections. The network server of each of up to 64 nodes has one.
-const MAX_SOURCES: usize = 256;
+/// Maximum number of concurrent source connections. Each of up to 64 network servers and 1,000 pollers has one.
+const MAX_SOURCES: usize = 2_048;
 /// Maximum time for a source to send its hello message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Capacity of the outgoing queue per source. A source that stops reading is disconnected and must reconnect.
@@ -38,6 +41,7 @@ pub(super) enum SourceMessage {
     Connected(u64, SourceSender),
     /// The names of the check types that the source runs.
     CheckTypes(u64, Vec<&'static str>),
+    Poller(u64, PollerState),
     /// The complete sets of shards whose unpinned checks the source runs, and whose pinned checks it offers to run.
     Subscribe(u64, Vec<u16>, Vec<u16>),
     Readings(Delivery),
@@ -80,7 +84,7 @@ pub(super) struct SourceSender {
     /// The number of readings in [retained](Receipt::retain) deliveries.
     retained_readings: Arc<AtomicUsize>,
     pub(super) source: Arc<str>,
-    /// Name of the node on which the source runs.
+    /// Name of the node on which the source runs, or of the poller for which it stands.
     pub(super) node: Arc<str>,
 }
 
@@ -168,6 +172,11 @@ impl Receipt {
         &self.0.sender.node
     }
 
+    /// Reports that a poller's results for these modules were discarded.
+    pub(super) fn refuse(&self, modules: Vec<elpis_monitor::ModuleId>) {
+        self.0.sender.send(&ToSource::Refused(modules));
+    }
+
     /// Marks this part as committed, or as having nothing to store.
     pub(super) fn ack(self) {
         let PendingAck { number, sender, remaining_parts: parts, is_redirected, .. } = &*self.0;
@@ -208,6 +217,7 @@ pub(super) async fn serve(
     session: CancellationToken,
 ) {
     let (permits, mut last_id) = (Arc::new(tokio::sync::Semaphore::new(MAX_SOURCES)), 0);
+    let switchboard = Rc::new(RefCell::new(Switchboard::default()));
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };
         let stream = match listener.accept().await {
@@ -219,14 +229,15 @@ pub(super) async fn serve(
             }
         };
         last_id += 1;
-        let (id, lanes) = (last_id, lanes.clone());
+        let (id, lanes, switchboard) = (last_id, lanes.clone(), switchboard.clone());
         tokio::task::spawn_local(run_in_session(session.clone(), async move {
-            match handle_connection(stream, id, &lanes).await {
+            match handle_connection(stream, id, &lanes, &switchboard).await {
                 Ok(()) => {}
                 // The source was stopped or killed, which the node daemon already reports.
                 Err(WireError::Io(error)) => tracing::info!(%error, "source connection closed"),
                 Err(error) => tracing::warn!(%error, "source connection closed"),
             }
+            switchboard.borrow_mut().disconnect(id);
             for lane in &lanes {
                 // If a lane has ended, the session is ending too and will cancel this task.
                 let _ = lane.send(SourceMessage::Disconnected(id)).await;
@@ -240,6 +251,7 @@ async fn handle_connection(
     stream: UnixStream,
     id: u64,
     lanes: &[mpsc::Sender<SourceMessage>],
+    switchboard: &RefCell<Switchboard>,
 ) -> Result<(), WireError> {
     let (read_half, mut write_half) = stream.into_split();
     let mut frames = FrameReader::new(read_half);
@@ -263,8 +275,10 @@ async fn handle_connection(
     for lane in lanes {
         let _ = lane.send(SourceMessage::Connected(id, sender.clone())).await;
     }
+    switchboard.borrow_mut().connect(id, &sender);
     let receive_loop = async {
         while let Some(message) = frames.next::<ToDataServer<'static>>().await? {
+            let Some(message) = switchboard.borrow_mut().route((id, &sender), message) else { continue };
             for (lane, part) in lanes.iter().zip(split_by_lane(id, message, &sender, run)) {
                 if let Some(part) = part
                     && lane.send(part).await.is_err()
@@ -300,7 +314,12 @@ fn split_by_lane(
         shards.iter().copied().filter(|shard| lane(*shard) == number).collect()
     };
     match message {
-        ToDataServer::Hello { .. } => Default::default(),
+        ToDataServer::Hello { .. } | ToDataServer::SiteRequest { .. } | ToDataServer::PollerResponse(..) => {
+            Default::default()
+        }
+        ToDataServer::Poller(state) => {
+            std::array::from_fn(|_| Some(SourceMessage::Poller(id, state.clone())))
+        }
         ToDataServer::CheckTypes(names) => {
             let known = CHECK_TYPES.iter().map(|check_type| check_type.name);
             let declared: Vec<_> = known.filter(|known| names.iter().any(|name| name == known)).collect();

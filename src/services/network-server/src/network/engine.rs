@@ -2,32 +2,18 @@
 
 use super::handover::{Handovers, Phase, Remaining};
 use super::overload::{OverloadDetector, Usage};
-use super::repeats::{Repeats, decline};
-use super::tasks::{ProbeTasks, Run};
-use super::{NetworkConfig, plugin_server};
-use crate::runtime::checks::Checks;
-use crate::runtime::connections::{ConnectionId, Connections};
-use crate::runtime::routes::routes_of;
-use crate::runtime::scheduler::{DueCheck, Scheduler};
-use elpis_monitor::ModuleId;
-use elpis_node_api::{ClusterMap, NodeClient, RateMeter, boottime_ms};
-use elpis_probe::{Outcome, ProbeResult, Prober};
-use elpis_source_api::{AgentChecks, CheckResult, Reading, SourceEvent, TimedFailure};
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
+use super::repeats::decline;
+use super::{NetworkConfig, Runner, plugin_server};
+use elpis_node_api::{ClusterMap, NodeClient, RateMeter, Role, boottime_ms};
+use elpis_probe::Prober;
+use elpis_source_api::{ConnectionId, Connections, Identity, Reading, SourceEvent, routes_of};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum number of probes started, and of results processed, per loop iteration.
-const MAX_PER_ITERATION: usize = 1000;
-/// Interval at which the runtime is polled while it is too busy to start checks.
-const UNSTARTED_POLL_MS: u64 = 1;
-/// Maximum number of consecutive results of a check that are discarded, so that lasting stalls cannot hide an outage.
-const MAX_DISCARDED_RUNS: u8 = 2;
 /// Maximum number of uncommitted results. No checks are started while the backlog is this large.
 const MAX_BACKLOG: usize = 50_000;
 /// Results are delivered at this interval, or as soon as `DELIVERY_THRESHOLD` of them are queued.
@@ -35,46 +21,21 @@ const DELIVERY_INTERVAL: Duration = Duration::from_millis(100);
 const DELIVERY_THRESHOLD: usize = 500;
 /// Takes the place of `DELIVERY_INTERVAL` and `MAX_SLEEP` during a handover or a shutdown.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(10);
-/// Checks start in groups of about this many, because waking the threads costs more than a simple check.
-const CHECKS_PER_GROUP: u32 = 8;
-/// Maximum time for which a check waits for its group.
-const MAX_GROUP_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time that the loop sleeps.
 const MAX_SLEEP: Duration = Duration::from_millis(250);
 /// The loop is considered hung if it does not complete an iteration within this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
-/// Checks that run for longer than this are reported to the data server as in progress.
-const LONG_RUNNING_THRESHOLD: Duration = Duration::from_secs(1);
-
-type FinishedProbe = (Run<DueCheck>, ProbeResult);
 
 pub(super) struct Engine {
     link: NodeClient,
     connections: Connections,
-    tasks: ProbeTasks,
-    repeats: Repeats,
+    runner: Runner,
     /// The session in which the checks were assigned. No packet may be sent in any other session.
     session: Arc<AtomicU64>,
-    max_in_flight: usize,
-    results_tx: mpsc::Sender<FinishedProbe>,
-    results_rx: mpsc::Receiver<FinishedProbe>,
-    /// Running probes, each with its shard and start time.
-    running: HashMap<ModuleId, (u16, Instant)>,
-    /// The number of consecutive runs without a result, for the checks that have any.
-    cancelled_runs: HashMap<ModuleId, u8>,
     overload: OverloadDetector,
-    /// The number of results since the start.
-    completed: u64,
     completion_rate: RateMeter,
-    checks: Checks,
-    scheduler: Scheduler,
-    /// Forced runs whose results are not committed yet. Until the commit, the data server
-    /// may request them again.
-    forced: HashSet<ModuleId>,
     handovers: Handovers,
-    /// The loop does not wake up for a due check before this time.
-    next_group: Instant,
     last_delivery: Instant,
     next_tick: Instant,
     next_plugin_server_ping: Instant,
@@ -87,31 +48,22 @@ impl Engine {
         let (lease_guard, assigned_session) = (link.lease_guard(), session.clone());
         let lease_check =
             move || lease_guard.session_if_valid() == Some(assigned_session.load(Ordering::Relaxed));
-        let (results_tx, results_rx) = mpsc::channel(config.in_flight.max(MAX_PER_ITERATION));
-        let now = Instant::now();
-        let me = link.welcome();
+        let prober = Prober::new(config.limits.clone(), Arc::new(lease_check))
+            .with_plugin_socket(config.plugin_socket.clone());
+        let (me, now) = (link.welcome(), Instant::now());
+        let identity = Identity {
+            source: Role::NetworkServer.as_str(),
+            name: me.name.clone(),
+            check_types: elpis_probe::check_types().collect(),
+        };
         Engine {
-            connections: Connections::new(me.node, &me.name, &config.socket),
+            connections: Connections::new(me.node, identity, &config.socket),
             link,
-            repeats: Repeats::new(),
-            tasks: ProbeTasks::new(
-                Prober::new(config.limits.clone(), Arc::new(lease_check))
-                    .with_plugin_socket(config.plugin_socket.clone()),
-            ),
+            runner: Runner::new(prober, config.in_flight),
             session,
-            max_in_flight: config.in_flight.max(1),
-            results_tx,
-            results_rx,
-            running: HashMap::new(),
-            cancelled_runs: HashMap::new(),
             overload: OverloadDetector::default(),
-            completed: 0,
             completion_rate: RateMeter::default(),
-            checks: Checks::default(),
-            scheduler: Scheduler::default(),
-            forced: HashSet::new(),
             handovers: Handovers::default(),
-            next_group: now,
             last_delivery: now,
             next_tick: now,
             next_plugin_server_ping: now,
@@ -125,7 +77,6 @@ impl Engine {
         progress.set_stall_timeout(STALL_TIMEOUT);
         let mut maps = self.link.map();
         maps.mark_changed();
-        let mut results = Vec::with_capacity(MAX_PER_ITERATION);
         while self.phase != Phase::Stopped {
             progress.bump();
             let until = self.next_wakeup();
@@ -136,8 +87,7 @@ impl Engine {
                     self.apply_shard_map(&map);
                 }
                 (connection, event) = self.connections.next_event() => self.handle_event(connection, event),
-                _ = self.results_rx.recv_many(&mut results, MAX_PER_ITERATION) => {}
-                repeated = self.repeats.next_results() => {
+                repeated = self.runner.wait() => {
                     for (connection, results) in repeated {
                         self.connections.repeated(connection, results);
                     }
@@ -146,16 +96,14 @@ impl Engine {
                 () = tokio::time::sleep_until(until) => {}
             }
             self.handle_session_change();
-            for result in results.drain(..) {
-                self.handle_result(result);
-            }
+            self.runner.take_readings(self.link.cluster_now_ms(), |reading| self.connections.push(reading));
             self.dispatch();
             self.deliver();
             self.answer_recalls();
             self.tick();
             self.continue_shutdown();
         }
-        let (results, probes) = (self.connections.backlog(), self.running.len());
+        let (results, probes) = (self.connections.backlog(), self.runner.running.len());
         if results + probes > 0 {
             tracing::warn!(
                 results,
@@ -170,8 +118,9 @@ impl Engine {
             return;
         }
         let remaining = Remaining {
-            oldest_probe: self.running.values().map(|(_, started)| *started).min(),
-            is_needed: self.has_lease() && (self.handovers.has_departures() || !self.repeats.is_idle()),
+            oldest_probe: self.runner.running.values().map(|(_, started)| *started).min(),
+            is_needed: self.has_lease()
+                && (self.handovers.has_departures() || !self.runner.repeats.is_idle()),
             has_backlog: self.connections.backlog() > 0,
         };
         self.phase = self.phase.next(remaining, Instant::now());
@@ -182,11 +131,9 @@ impl Engine {
         let now = Instant::now();
         let mut until = (now + MAX_SLEEP).min(self.next_tick);
         if self.can_start_probe()
-            && let Some(index) = self.scheduler.next_due_ms()
+            && let Some(start) = self.runner.next_start(self.link.cluster_now_ms())
         {
-            let wait_ms = u64::try_from(index - self.link.cluster_now_ms()).unwrap_or(0);
-            let min_wait_ms = if self.tasks.is_runtime_busy() { UNSTARTED_POLL_MS } else { 0 };
-            until = until.min(self.next_group.max(now + Duration::from_millis(wait_ms.max(min_wait_ms))));
+            until = until.min(start);
         }
         if self.connections.queued() > 0 {
             until = until.min(self.next_delivery());
@@ -210,10 +157,7 @@ impl Engine {
     }
 
     fn can_start_probe(&self) -> bool {
-        self.phase.starts_checks()
-            && self.running.len() < self.max_in_flight
-            && self.connections.backlog() < MAX_BACKLOG
-            && self.has_lease()
+        self.phase.starts_checks() && self.connections.backlog() < MAX_BACKLOG && self.has_lease()
     }
 
     /// Discards all check assignments when the session changes. A new session means that this node's shards
@@ -224,8 +168,7 @@ impl Engine {
             return;
         }
         tracing::info!(session, "new session; requesting the check assignments again");
-        (self.checks, self.scheduler) = (Checks::default(), Scheduler::default());
-        self.forced.clear();
+        self.runner.clear();
         self.handovers = Handovers::default();
         self.connections.reset();
     }
@@ -238,7 +181,7 @@ impl Engine {
                 None => removed.push(shard),
                 Some(after) if after.is_prober => self.handovers.end_departure(shard),
                 // Once the owner has loaded the shard, it responds to the new subscription with the checks that stay.
-                Some(_) if before.is_prober && self.checks.has_checks_of(shard) => {
+                Some(_) if before.is_prober && self.runner.checks.has_checks_of(shard) => {
                     self.handovers.start_departure(shard, Instant::now());
                 }
                 Some(_) => {}
@@ -251,9 +194,7 @@ impl Engine {
     fn remove_shards(&mut self, shards: Vec<u16>) {
         for shard in shards {
             self.handovers.end_departure(shard);
-            for module in self.checks.remove_shard(shard) {
-                self.scheduler.remove(module);
-            }
+            self.runner.remove_shard(shard);
         }
     }
 
@@ -263,11 +204,12 @@ impl Engine {
             // The checks continue, and their results are queued for the next owner.
             SourceEvent::Leaving(shards) => self.connections.finish(owner, &shards),
             SourceEvent::Recall(shards) => self.handovers.add_recall(owner, shards, Instant::now()),
-            SourceEvent::Repeat(mut requests) => {
-                if self.phase.starts_checks() && self.has_lease() {
-                    self.repeats.start(connection, &mut requests, &self.tasks);
-                }
-                self.connections.repeated(connection, requests.iter().map(decline).collect());
+            SourceEvent::Repeat(requests) => {
+                let declined = match self.phase.starts_checks() && self.has_lease() {
+                    true => self.runner.repeat(connection, requests),
+                    false => requests.iter().map(decline).collect(),
+                };
+                self.connections.repeated(connection, declined);
             }
             SourceEvent::Shards(shards) => {
                 for (shard, agents) in shards {
@@ -275,47 +217,28 @@ impl Engine {
                         continue;
                     }
                     self.handovers.end_departure(shard);
-                    for removed in self.checks.set_shard(shard, &agents) {
-                        self.scheduler.remove(removed);
-                    }
-                    agents.iter().for_each(|agent| self.schedule_checks(agent));
+                    self.runner.set_shard(shard, &agents, self.link.cluster_now_ms());
                 }
             }
             SourceEvent::Agents(agents) => {
                 for agent in agents {
-                    if !self.connections.accepts_checks(owner, agent.shard) {
-                        continue;
+                    if self.connections.accepts_checks(owner, agent.shard) {
+                        self.runner.set_agent(&agent, self.link.cluster_now_ms());
                     }
-                    for removed in self.checks.set_agent(&agent) {
-                        self.scheduler.remove(removed);
-                    }
-                    self.schedule_checks(&agent);
                 }
             }
             SourceEvent::Committed(readings) => {
                 for result in readings.iter().filter_map(Reading::check_result).filter(|result| result.forced)
                 {
-                    self.forced.remove(&result.module);
+                    self.runner.end_forced_run(result.module);
                 }
             }
             SourceEvent::Connected
             | SourceEvent::Disconnected(_)
             | SourceEvent::Accepting(_)
-            | SourceEvent::Requeued => {}
-        }
-    }
-
-    fn schedule_checks(&mut self, agent: &AgentChecks) {
-        let now_ms = self.link.cluster_now_ms();
-        for assignment in &agent.checks {
-            let forced = assignment.check.forced && !self.forced.contains(&assignment.module);
-            self.scheduler.set(
-                assignment.module,
-                assignment.interval_s,
-                assignment.last_slot,
-                forced,
-                now_ms,
-            );
+            | SourceEvent::Requeued
+            | SourceEvent::Refused(_)
+            | SourceEvent::PollerRequest(..) => {}
         }
     }
 
@@ -323,7 +246,7 @@ impl Engine {
         if !self.handovers.has_recalls() {
             return;
         }
-        let running: HashSet<u16> = self.running.values().map(|(shard, _)| *shard).collect();
+        let running: HashSet<u16> = self.runner.running.values().map(|(shard, _)| *shard).collect();
         let is_prober =
             |shard: u16| self.connections.routes().get(&shard).is_some_and(|route| route.is_prober);
         let recalled =
@@ -334,54 +257,11 @@ impl Engine {
     }
 
     fn dispatch(&mut self) {
-        let mut started = Vec::new();
-        while started.len() < MAX_PER_ITERATION && self.can_start_probe() && !self.tasks.is_runtime_busy() {
-            let Some(due) = self.scheduler.pop(self.link.cluster_now_ms()) else { break };
-            let Some(assigned) = self.checks.get(due.module).cloned() else {
-                self.scheduler.remove(due.module);
-                continue;
-            };
-            // A check that was withdrawn and assigned again may still be running. Its result schedules the next run.
-            let Entry::Vacant(entry) = self.running.entry(due.module) else { continue };
-            entry.insert((assigned.shard, Instant::now()));
-            let must_report =
-                self.cancelled_runs.get(&due.module).is_some_and(|runs| *runs >= MAX_DISCARDED_RUNS);
-            started.push(Run { key: due, assigned, must_report });
-        }
-        let are_checks_waiting =
-            self.scheduler.next_due_ms().is_some_and(|due| due <= self.link.cluster_now_ms());
-        self.overload.record_dispatch(are_checks_waiting, Instant::now());
-        if !started.is_empty() && !are_checks_waiting {
-            self.next_group = Instant::now() + group_delay(self.scheduler.due_per_s());
-        }
-        self.tasks.start(started, &self.results_tx);
-    }
-
-    fn handle_result(&mut self, (Run { key: due, assigned, .. }, result): FinishedProbe) {
-        self.running.remove(&due.module);
-        let ProbeResult { outcome, note, details, elapsed, network_failure, .. } = result;
         let now_ms = self.link.cluster_now_ms();
-        self.scheduler.finish(due, outcome != Outcome::Cancelled, now_ms);
-        let (result, note) = match outcome {
-            Outcome::Data(value) => {
-                (Ok(value), result_note(note, elapsed.as_secs(), assigned.interval_s.into()))
-            }
-            Outcome::Error(why) => (Err(why), String::new()),
-            Outcome::Cancelled => {
-                let runs = self.cancelled_runs.entry(due.module).or_default();
-                *runs = runs.saturating_add(1);
-                return;
-            }
-        };
-        self.cancelled_runs.remove(&due.module);
-        self.completed += 1;
-        if due.forced {
-            self.forced.insert(due.module);
+        if self.can_start_probe() {
+            self.runner.dispatch(now_ms);
         }
-        let DueCheck { module, slot, forced } = due;
-        let result = CheckResult { module, shard: assigned.shard, slot, forced, found: result, note };
-        let failure = network_failure.map(|kind| TimedFailure { kind, ended_at: now_ms.div_euclid(1000) });
-        self.connections.push(Reading::of_check(result, details, failure));
+        self.overload.record_dispatch(self.runner.has_due(now_ms), Instant::now());
     }
 
     fn deliver(&mut self) {
@@ -404,76 +284,38 @@ impl Engine {
         self.next_tick = now + TICK_INTERVAL;
         let expired = self.handovers.expired_departures(self.connections.backlog() >= MAX_BACKLOG / 2, now);
         self.remove_shards(expired);
-        let long_running =
-            self.running.iter().filter(|(_, (_, started))| now - *started > LONG_RUNNING_THRESHOLD);
-        let long_running: Vec<(u16, ModuleId)> =
-            long_running.map(|(module, (shard, _))| (*shard, *module)).collect();
+        let long_running = self.runner.long_running(now);
         self.connections.report_in_progress(&long_running);
         let progress = self.link.progress();
         progress.set_health_error(self.connections.unhealthy_reason());
         self.report_metrics(long_running.len(), now);
         if now >= self.next_plugin_server_ping {
             self.next_plugin_server_ping = now + plugin_server::PING_INTERVAL;
-            let is_needed = self.checks.need_plugin_server();
+            let is_needed = self.runner.checks.need_plugin_server();
             let measurement =
-                plugin_server::measure(self.tasks.prober.clone(), self.link.progress(), is_needed);
-            self.tasks.spawn(measurement);
+                plugin_server::measure(self.runner.tasks.prober.clone(), self.link.progress(), is_needed);
+            self.runner.tasks.spawn(measurement);
         }
     }
 
     fn report_metrics(&mut self, long_running: usize, now: Instant) {
         let backlog = self.connections.backlog();
-        let usage =
-            Usage { backlog: (backlog, MAX_BACKLOG), long_running: (long_running, self.max_in_flight) };
+        let usage = Usage {
+            backlog: (backlog, MAX_BACKLOG),
+            long_running: (long_running, self.runner.max_in_flight),
+        };
         let bottleneck = self.overload.update(usage, now);
-        let lag_ms = self.scheduler.take_lag_ms(self.link.cluster_now_ms());
-        let completed_per_s = self.completion_rate.update(boottime_ms(), self.completed);
+        let lag_ms = self.runner.scheduler.take_lag_ms(self.link.cluster_now_ms());
+        let completed_per_s = self.completion_rate.update(boottime_ms(), self.runner.completed);
         self.link.progress().update_metrics(|metrics| {
-            metrics.threads = u32::try_from(self.max_in_flight).ok();
-            metrics.queued = u64::try_from(self.running.len() + backlog).ok();
+            metrics.threads = u32::try_from(self.runner.max_in_flight).ok();
+            metrics.queued = u64::try_from(self.runner.running.len() + backlog).ok();
             (metrics.lag_ms, metrics.bottleneck) = (Some(lag_ms), bottleneck);
-            metrics.due_per_s = Some(self.scheduler.due_per_s());
-            metrics.checks = u32::try_from(self.scheduler.len()).ok();
-            metrics.work_per_day = Some(self.scheduler.due_per_day());
+            metrics.due_per_s = Some(self.runner.scheduler.due_per_s());
+            metrics.checks = u32::try_from(self.runner.scheduler.len()).ok();
+            metrics.work_per_day = Some(self.runner.scheduler.due_per_day());
             metrics.completed_per_s = completed_per_s.map(i32::unsigned_abs);
-            metrics.discarded = Some(self.tasks.stalls.discarded());
+            metrics.discarded = Some(self.runner.tasks.stalls.discarded());
         });
-    }
-}
-
-/// Returns the time in which a group of checks becomes due. A higher rate shortens it, so that no bursts are sent.
-fn group_delay(due_per_s: u32) -> Duration {
-    (Duration::from_secs(CHECKS_PER_GROUP.into()) / due_per_s.max(1)).min(MAX_GROUP_DELAY)
-}
-
-/// Returns the note shown on the module's page for a check that produced a value. Adds a warning if the check
-/// took longer than its interval.
-fn result_note(note: String, elapsed_s: u64, interval_s: u64) -> String {
-    if elapsed_s <= interval_s {
-        return note;
-    }
-    // Round down to tens of seconds, so that the note does not change with every run.
-    let about_s = if elapsed_s < 10 { elapsed_s } else { elapsed_s / 10 * 10 };
-    let slow = format!("takes longer than its interval: about {about_s} s, the interval is {interval_s} s");
-    if note.is_empty() { slow } else { format!("{note}; {slow}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn groups_stay_small_and_punctual_at_any_rate() {
-        assert_eq!(
-            [0, 100, 400, 80_000].map(|rate| group_delay(rate).as_micros()),
-            [50_000, 50_000, 20_000, 100]
-        );
-    }
-
-    #[test]
-    fn notes_check_that_exceeds_its_interval() {
-        assert_eq!(result_note(String::new(), 5, 5), "");
-        assert_eq!(result_note("no answer".into(), 5, 5), "no answer");
-        assert!(result_note(String::new(), 47, 5).contains("longer than its interval: about 40 s"));
     }
 }

@@ -2,10 +2,9 @@
 
 use super::tasks::{ProbeTasks, Run};
 use crate::runtime::checks::AssignedCheck;
-use crate::runtime::connections::ConnectionId;
 use elpis_monitor::ModuleId;
 use elpis_probe::{Outcome, ProbeResult};
-use elpis_source_api::{RepeatOutcome, RepeatRequest, RepeatResult};
+use elpis_source_api::{ConnectionId, RepeatOutcome, RepeatRequest, RepeatResult};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use elpis_panics::inherit;
-use elpis_probe::{Limits, ProbeRequest, Prober};
+use elpis_probe::{Limits, ProbeRequest, Prober, Vantage};
+use elpis_source_api::SiteClient;
 use elpis_store::policies::{DueWalk, POLICIES_JOB, Reconciler};
 use elpis_tasks::Next;
 use elpis_templates::TableRow;
@@ -58,10 +59,13 @@ impl Job for Policies {
                 reconciler.finish_walks(results, now()).await?;
                 let had_work = Box::pin(reconciler.step(now())).await?;
                 for walk in reconciler.start_walks(MAX_CONCURRENT_WALKS - walks.len(), now()).await? {
-                    let prober = Arc::clone(prober.get_or_insert_with(|| new_prober(&run)));
+                    let vantage = match walk.site.as_str() {
+                        "" => Vantage::Here(Arc::clone(prober.get_or_insert_with(|| new_prober(&run)))),
+                        site => Vantage::Site(SiteClient::new(&run.link, site)),
+                    };
                     let node = run.link.welcome().name.clone();
                     walks.spawn(inherit(async move {
-                        (walk.id, Box::pin(read_rows(&prober, &walk, &node)).await)
+                        (walk.id, Box::pin(read_rows(&vantage, &walk, &node)).await)
                     }));
                 }
                 if !had_work {
@@ -79,9 +83,9 @@ fn new_prober(run: &RunContext) -> Arc<Prober> {
     Arc::new(Prober::new(Limits::default(), Arc::new(move || lease.session_if_valid().is_some())))
 }
 
-/// Walks a table from this `node`. A column that is incomplete fails the whole walk, so that no row appears to be missing.
-async fn read_rows(prober: &Prober, walk: &DueWalk, node: &str) -> Result<Vec<TableRow>, String> {
-    let is_limited = !walk.pinned_nodes.is_empty() && !walk.has_pin_fallback;
+/// Walks a table from this `node`, or from its site. A column that is incomplete fails the whole walk, so that no row appears to be missing.
+async fn read_rows(vantage: &Vantage, walk: &DueWalk, node: &str) -> Result<Vec<TableRow>, String> {
+    let is_limited = walk.site.is_empty() && !walk.pinned_nodes.is_empty() && !walk.has_pin_fallback;
     if is_limited && walk.pinned_nodes.iter().all(|pinned| pinned != node) {
         return Err(format!(
             "the agent is pinned to {}, but tables are read by the node that runs the job {POLICIES_JOB}, now {node}; \
@@ -90,7 +94,7 @@ async fn read_rows(prober: &Prober, walk: &DueWalk, node: &str) -> Result<Vec<Ta
         ));
     }
     let request = ProbeRequest { check: &walk.check, kind: walk.module_type, target: &walk.check.target };
-    let result = prober.walk_snmp(request, &walk.table.oids(), WALK_TIMEOUT).await.map_err(|why| why.text)?;
+    let result = vantage.walk_snmp(request, &walk.table.oids(), WALK_TIMEOUT).await?;
     match result.errors.into_iter().next() {
         Some(why) => Err(why),
         None => walk.table.rows(&result.columns),

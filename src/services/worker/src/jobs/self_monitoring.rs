@@ -31,6 +31,7 @@ mod remote_gateways;
 mod report;
 mod report_schedules;
 mod servers;
+mod sites;
 mod sql_views;
 mod status;
 mod sync_remotes;

@@ -69,7 +69,7 @@ pub static CREDENTIAL_SETTINGS: &[Setting<Credential>] = &[
     Setting {
         name: "targets",
         label: "Allowed targets",
-        help: "Host names (with *), IP addresses and ranges to which it may be sent, separated by commas; * = any",
+        help: "Host names (with *), IP addresses and ranges to which it may be sent, separated by commas; * = any. For a site, add @SITE",
         field_type: FieldType::Text,
         applies_to: |_| true,
         get: |c| c.targets.to_string(),

@@ -82,9 +82,15 @@ pub(super) fn effective_target<'a>(check: &'a Check, address: &'a str) -> &'a st
     }
 }
 
-/// Returns every host that may receive the check's credentials.
-fn recipients(check: &Check, target: &str) -> Vec<String> {
-    std::iter::once(target.to_owned()).chain(check.other_hosts()).collect()
+/// Every host that may receive a check's credentials.
+struct Recipients<'a> {
+    hosts: Vec<String>,
+    /// Their site; `None` = it is not known yet.
+    site: Option<&'a str>,
+}
+
+fn recipients<'a>(check: &Check, target: &str, site: Option<&'a str>) -> Recipients<'a> {
+    Recipients { hosts: std::iter::once(target.to_owned()).chain(check.other_hosts()).collect(), site }
 }
 
 fn embed(kind: char, text: &str) -> String {
@@ -115,11 +121,16 @@ impl CredentialSet {
     /// contains secrets, and must never be stored or shown. If a secret cannot be used, the prober sends nothing
     /// and reports the reason.
     pub fn resolve(&self, check: &Check, address: &str) -> Check {
+        self.resolve_in(check, address, "")
+    }
+
+    /// Like [`resolve`](Self::resolve), for a check that runs in a site; empty = none.
+    pub fn resolve_in(&self, check: &Check, address: &str, site: &str) -> Check {
         if !has_references(check) && !is_unreadable(&check.send) && !is_unreadable(&check.community) {
             return check.clone();
         }
         let target = effective_target(check, address);
-        let hosts = recipients(check, target);
+        let hosts = recipients(check, target, Some(site));
         let mut resolved = Check { target: target.to_owned(), ..check.clone() };
         match self.substitute_all(&mut resolved, &hosts) {
             Ok(()) => resolved,
@@ -134,12 +145,12 @@ impl CredentialSet {
 
     /// Fails with the reason if the check cannot use its credentials. A check that has no target yet may be saved.
     pub(crate) fn verify(&self, check: &Check, address: &str) -> Result<(), String> {
-        let mut hosts = recipients(check, effective_target(check, address));
-        hosts.retain(|host| !host.is_empty());
+        let mut hosts = recipients(check, effective_target(check, address), None);
+        hosts.hosts.retain(|host| !host.is_empty());
         self.substitute_all(&mut check.clone(), &hosts)
     }
 
-    fn substitute_all(&self, check: &mut Check, hosts: &[String]) -> Result<(), String> {
+    fn substitute_all(&self, check: &mut Check, hosts: &Recipients<'_>) -> Result<(), String> {
         let parameters = check.parameters.iter_mut().map(|(name, text)| (text, name == CLIENT_CERTIFICATE));
         for (text, is_certificate) in
             [(&mut check.send, false), (&mut check.community, false)].into_iter().chain(parameters)
@@ -149,7 +160,7 @@ impl CredentialSet {
         Ok(())
     }
 
-    fn substitute(&self, text: &str, hosts: &[String], is_certificate: bool) -> Result<String, String> {
+    fn substitute(&self, text: &str, hosts: &Recipients<'_>, is_certificate: bool) -> Result<String, String> {
         if is_unreadable(text) {
             return Err(
                 "the check's community, text to send or settings cannot be decrypted; see `elpis secret status`, or \
@@ -173,7 +184,12 @@ impl CredentialSet {
         parse(text)?.into_iter().map(resolve).collect()
     }
 
-    fn usable(&self, name: &str, hosts: &[String], is_certificate: bool) -> Result<&Credential, String> {
+    fn usable(
+        &self,
+        name: &str,
+        hosts: &Recipients<'_>,
+        is_certificate: bool,
+    ) -> Result<&Credential, String> {
         let credential = self
             .get(name)
             .ok_or_else(|| format!("there is no credential {name}; `elpis credential list` shows them"))?;
@@ -190,7 +206,11 @@ impl CredentialSet {
         if let Some(content) = unsuitable {
             return Err(format!("the credential {name} holds {content}"));
         }
-        match hosts.iter().find(|host| !credential.targets.allows(host)) {
+        let refused = hosts.hosts.iter().find(|host| !credential.targets.allows_in(host, hosts.site));
+        let site = hosts.site.filter(|site| !site.is_empty());
+        match refused
+            .map(|host| site.map_or_else(|| host.clone(), |site| elpis_monitor::site::qualify(host, site)))
+        {
             Some(target) => Err(format!(
                 "the credential {name} may not be sent to {target:?}; change the target, or add it to the \
                  credential's allowed targets"

@@ -1,9 +1,11 @@
 //! The targets to which a credential may be sent. Performs no I/O.
 //!
 //! Targets are compared as written, without name resolution: a host name never matches an address range, and an
-//! address never matches a name pattern.
+//! address never matches a name pattern. An entry applies in the cluster's own network, unless it ends with `@SITE` or
+//! `@*`. A lone `*` applies everywhere.
 
 use elpis_monitor::alert::matches_wildcard;
+use elpis_monitor::site;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -105,9 +107,48 @@ impl fmt::Display for Target {
     }
 }
 
+/// Stands for all sites and the cluster's own network.
+const EVERYWHERE: &str = "*";
+
+/// A target in a site; empty = the cluster's own network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Entry(Target, String);
+
+impl Entry {
+    fn parse(input: &str) -> Result<Entry, String> {
+        let Some((target, site)) = input.rsplit_once('@') else {
+            let target = Target::parse(input)?;
+            let site = if target == Target::Any { EVERYWHERE } else { "" };
+            return Ok(Entry(target, site.to_owned()));
+        };
+        let site = match site {
+            EVERYWHERE => Ok(site.to_owned()),
+            _ if site.eq_ignore_ascii_case(site::CLUSTER) => Ok(String::new()),
+            _ => site::parse_name(site)
+                .map_err(|why| format!("{input:?} does not end with a site's name: {why}")),
+        };
+        Ok(Entry(Target::parse(target)?, site?))
+    }
+
+    fn covers(&self, target: &Target, site: &str) -> bool {
+        (self.1 == EVERYWHERE || self.1 == site) && self.0.covers(target)
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.0, self.1.as_str()) {
+            (Target::Any, EVERYWHERE) => f.write_str("*"),
+            (Target::Any, "") => write!(f, "*@{}", site::CLUSTER),
+            (target, "") => write!(f, "{target}"),
+            (target, site) => write!(f, "{target}@{site}"),
+        }
+    }
+}
+
 /// The host names, addresses and address ranges to which a credential may be sent. The default allows none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AllowedTargets(Vec<Target>);
+pub struct AllowedTargets(Vec<Entry>);
 
 impl AllowedTargets {
     /// Parses a list that is separated by commas or spaces.
@@ -116,7 +157,7 @@ impl AllowedTargets {
     /// If an entry is invalid, or the list is too long.
     pub fn parse(input: &str) -> Result<AllowedTargets, String> {
         let entries = input.split(|c: char| c == ',' || c.is_whitespace()).filter(|entry| !entry.is_empty());
-        let targets = entries.take(MAX_TARGETS + 1).map(Target::parse).collect::<Result<Vec<_>, _>>()?;
+        let targets = entries.take(MAX_TARGETS + 1).map(Entry::parse).collect::<Result<Vec<_>, _>>()?;
         if targets.len() > MAX_TARGETS {
             return Err(format!(
                 "a credential can have at most {MAX_TARGETS} targets; use ranges or patterns"
@@ -130,23 +171,28 @@ impl AllowedTargets {
         self.0.is_empty()
     }
 
-    /// Returns whether a check may send the credential to this host name or IP address.
+    /// Returns whether a node may send the credential to this host name or IP address.
     pub fn allows(&self, target: &str) -> bool {
+        self.allows_in(target, Some(""))
+    }
+
+    /// Like [`allows`](Self::allows), for a target in a site; `None` = in any one.
+    pub(super) fn allows_in(&self, target: &str, site: Option<&str>) -> bool {
         // Only `*` allows a target that is neither a plain name nor an address.
         let target =
             Target::parse(target).ok().filter(|_| !target.contains(['*', '/'])).unwrap_or(Target::Any);
-        self.0.iter().any(|allowed| allowed.covers(&target))
+        self.0.iter().any(|allowed| allowed.covers(&target, site.unwrap_or(&allowed.1)))
     }
 
     /// Returns whether each entry of `other` lies within one of these entries.
     pub fn covers(&self, other: &AllowedTargets) -> bool {
-        other.0.iter().all(|target| self.0.iter().any(|allowed| allowed.covers(target)))
+        other.0.iter().all(|Entry(target, site)| self.0.iter().any(|allowed| allowed.covers(target, site)))
     }
 }
 
 impl fmt::Display for AllowedTargets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.iter().map(Target::to_string).collect::<Vec<_>>().join(", "))
+        f.write_str(&self.0.iter().map(Entry::to_string).collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -209,5 +255,24 @@ mod tests {
             assert!(parse(wider).covers(&parse(narrower)) && parse(wider).covers(&parse(wider)), "{wider}");
             assert!(!parse(narrower).covers(&parse(wider)), "{narrower}");
         }
+    }
+
+    #[test]
+    fn an_address_is_allowed_only_in_its_site() {
+        let sites = ["", "a", "b"];
+        for (list, expected) in [
+            ("10.0.0.0/8", [true, false, false]),
+            ("10.0.0.0/8@a", [false, true, false]),
+            ("10.0.0.0/8@*", [true; 3]),
+            ("*", [true; 3]),
+            ("*@cluster, *@b", [true, false, true]),
+        ] {
+            let targets = AllowedTargets::parse(list).unwrap();
+            assert_eq!(sites.map(|site| targets.allows_in("10.0.0.1", Some(site))), expected, "{list}");
+            assert_eq!(targets.to_string(), list);
+        }
+        let parse = |list| AllowedTargets::parse(list).unwrap();
+        assert!(!parse("*@a").covers(&parse("10.0.0.1")) && parse("*").covers(&parse("10.0.0.1@a")));
+        assert!(AllowedTargets::parse("10.0.0.1@").is_err());
     }
 }

@@ -11,8 +11,8 @@ use std::net::IpAddr;
 
 statements! {
     AGENTS = "SELECT a.id_agent, a.name, a.address, a.id_group, a.id_parent, \
-        CAST(JSON_EXTRACT(i.info, '$.addresses') AS CHAR) FROM tagent a LEFT JOIN tagent_info i ON i.id_agent=a.id_agent \
-        ORDER BY a.id_agent";
+        CAST(JSON_EXTRACT(i.info, '$.addresses') AS CHAR), CAST(JSON_VALUE(o.own, '$.site') AS CHAR) FROM tagent a \
+        LEFT JOIN tagent_info i ON i.id_agent=a.id_agent LEFT JOIN tagent_own o ON o.id_agent=a.id_agent ORDER BY a.id_agent";
     /// An agent has one address, so the further ones of a device are known only from the task that created its agent.
     MULTIHOMED = "SELECT id_created_agent, summary FROM tdiscovery_host WHERE id_created_agent<>0 AND gone=0 \
         AND JSON_LENGTH(summary, '$.addresses')>1";
@@ -32,13 +32,15 @@ pub struct KnownAgent {
     pub(super) parent: AgentId,
 }
 
+type AgentRow = (u32, String, String, u32, u32, Option<String>, Option<String>);
+
 pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sqlx::Error> {
-    let rows: Vec<(u32, String, String, u32, u32, Option<String>)> =
-        sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
+    let rows: Vec<AgentRow> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
+    let groups = crate::admin::pinning::group_pins(c).await?;
     let multihomed: Vec<(u32, String)> = sqlx::query_as(MULTIHOMED).fetch_all(c).await?;
     let multihomed: HashMap<u32, String> = multihomed.into_iter().collect();
     let mut agents = Vec::with_capacity(rows.len());
-    for (id, name, address, group, parent, reported) in rows {
+    for (id, name, address, group, parent, reported, site) in rows {
         let reported: Vec<String> = reported.as_deref().map(decode).transpose()?.unwrap_or_default();
         let texts = [&address, &name].into_iter().chain(&reported);
         let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.trim().parse().ok()).collect();
@@ -46,6 +48,10 @@ pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sql
             addresses.extend(decode::<HostSummary>(summary)?.addresses);
         }
         addresses.dedup();
+        // The nodes scan their own network, where a site's addresses are other hosts'.
+        if !groups.site(site.as_deref().unwrap_or_default(), elpis_monitor::GroupId(group)).is_empty() {
+            addresses.clear();
+        }
         agents.push(KnownAgent { id: AgentId(id), name, addresses, group, parent: AgentId(parent) });
     }
     Ok(agents)

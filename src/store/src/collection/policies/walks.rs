@@ -70,6 +70,8 @@ pub struct DueWalk {
     pub pinned_nodes: Vec<String>,
     /// Whether other nodes may do so too.
     pub has_pin_fallback: bool,
+    /// The site whose pollers contact the agent instead; empty = none.
+    pub site: String,
 }
 
 #[derive(Debug)]
@@ -133,6 +135,7 @@ impl WalkSchedule {
                 module_type: request.access.module_type,
                 pinned_nodes: agent.state.overrides.pinned_nodes.clone(),
                 has_pin_fallback: agent.state.overrides.has_pin_fallback,
+                site: agent.state.overrides.site.clone(),
             };
             let (group, has_rows) = (agent.state.agent.group, stored.is_some_and(|walk| walk.rows.is_some()));
             let (is_early, finished_at) = before
@@ -196,8 +199,9 @@ impl WalkSchedule {
             let walk = &entry.walk;
             let (nodes, has_pin_fallback) =
                 pins.effective((&walk.pinned_nodes, walk.has_pin_fallback), entry.group);
-            let check = credentials.resolve(&walk.check, "");
-            DueWalk { check, pinned_nodes: nodes.to_vec(), has_pin_fallback, ..walk.clone() }
+            let site = pins.site(&walk.site, entry.group).to_owned();
+            let check = credentials.resolve_in(&walk.check, "", &site);
+            DueWalk { check, pinned_nodes: nodes.to_vec(), has_pin_fallback, site, ..walk.clone() }
         };
         Ok(due.into_iter().map(start).collect())
     }

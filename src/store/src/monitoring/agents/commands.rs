@@ -168,7 +168,7 @@ pub(crate) async fn update_agents(
     let parents: HashMap<u32, (String, u32)> =
         parents.into_iter().map(|(id, name, group)| (id, (name, group))).collect();
     let (mut readdressed, mut moved, mut renames) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut moves, mut alert_tags) = (HashMap::new(), Vec::new());
+    let (mut moves, mut alert_tags, mut placements) = (HashMap::new(), Vec::new(), Vec::new());
     let mut overrides = agent_overrides::load_by_ids(c, &ids).await?;
     let by_id: HashMap<AgentId, &SettingsUpdate<AgentId>> =
         changes.iter().map(|change| (change.id, change)).collect();
@@ -267,6 +267,8 @@ pub(crate) async fn update_agents(
             &before.overrides.pinned_nodes,
             &after.overrides.pinned_nodes,
         )?;
+        let [from, to] = [&before, &after].map(|one| (one.overrides.site.clone(), one.agent.group));
+        placements.extend((from != to).then_some((after.agent.id, from, to)));
         if after.overrides.safe_mode != before.overrides.safe_mode {
             references.push(ModuleReference {
                 agent: after.agent.id,
@@ -313,6 +315,7 @@ pub(crate) async fn update_agents(
     ensure_modules_exist(c, references).await?;
     crate::monitoring::alerts::tag_access::require_assignable(c, alert_tags, now).await?;
     crate::admin::credentials::usage::require_usable_by_agents(c, &readdressed).await?;
+    Box::pin(crate::admin::sites::assignment::require_movable(c, &placements)).await?;
     if !agents.is_empty() {
         let json = Value::Array(agents.iter().map(to_json).collect()).to_string();
         // Must run before the update, because it reads the old values.

@@ -71,6 +71,7 @@ fn outline(row: Row) -> Option<ModuleOutline> {
         module_type: ModuleType::from_id(module_type)?,
         is_explained: (origin == Origin::Report && known_status == Status::Unknown as u8)
             || MissingData::from_remark(&remark).is_some(),
+        is_cut_off: MissingData::from_remark(&remark) == Some(MissingData::SiteUnreachable),
         origin,
         interval_s,
         is_regular: ModuleOutline::is_regular(&cron, ignores_unknown),

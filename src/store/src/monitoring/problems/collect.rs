@@ -6,7 +6,8 @@ use crate::db::packed::{Packed, index_scan, packed, unpack};
 use elpis_monitor::alert::{Condition, PRIORITIES, is_maintenance_remark};
 use elpis_monitor::check::device_outage::{MAX_RECOVERY_S, Relation, Sibling, is_effect};
 use elpis_monitor::check::http::outage::{find_outage, is_availability, is_dependent};
-use elpis_monitor::{ValueKind, safe_mode};
+use elpis_monitor::self_monitoring::{is_built_in, site_module};
+use elpis_monitor::{ValueKind, safe_mode, site};
 
 statements! {
     /// Reads only the index `problems`.
@@ -61,8 +62,8 @@ pub(super) struct Collector {
     pub(super) agents: HashMap<AgentId, Agent>,
     /// The index of each module's problem; `None` if the module is muted, so that its alerts do not count.
     by_module: foldhash::HashMap<ModuleId, Option<usize>>,
-    /// The index of the problem of each agent that stopped reporting.
-    by_agent: foldhash::HashMap<AgentId, usize>,
+    /// The index of the problem of each agent that stopped reporting, or whose site is lost if the flag is set.
+    by_agent: foldhash::HashMap<(AgentId, bool), usize>,
     /// The agents with a problem that may be caused by the outage of a URL.
     with_url_problems: BTreeSet<u32>,
     /// The agents with a problem that may be caused by the outage of a device.
@@ -83,16 +84,17 @@ impl Collector {
         if is_muted && matches!(status, Status::Normal | Status::NotInit) {
             return;
         }
-        if module_type.is_some_and(|module_type| is_effect(module_type, status, remark)) {
+        let is_cut_off = site::is_unreachable(status, remark);
+        if !is_cut_off && module_type.is_some_and(|module_type| is_effect(module_type, status, remark)) {
             self.with_device_problems.insert(agent.id.0);
             self.effects.insert(id);
         }
         let is_failed_test =
             status == Status::Critical && module_type.is_some_and(|one| one.kind() == ValueKind::Boolean);
-        if status == Status::Unknown || is_failed_test {
+        if (status == Status::Unknown && !is_cut_off) || is_failed_test {
             self.suspects.insert(agent.id);
         }
-        if module_type.is_some_and(is_dependent) {
+        if !is_cut_off && module_type.is_some_and(is_dependent) {
             self.with_url_problems.insert(agent.id.0);
         }
         let agent = self.agents.entry(agent.id).or_insert_with(|| Agent {
@@ -106,10 +108,11 @@ impl Collector {
         let is_awaited = agent.last_contact == 0 && remark == elpis_monitor::ModuleState::IMPORTED;
         let has_own_reason =
             MissingData::from_remark(remark).is_some_and(|one| one.problem_status().is_some());
-        let has_no_data =
-            (is_late || is_awaited) && status == Status::Unknown && !is_paused && !has_own_reason;
+        let has_no_data = is_cut_off
+            || ((is_late || is_awaited) && status == Status::Unknown && !is_paused && !has_own_reason);
         let next = self.problems.len();
-        let index = if has_no_data { *self.by_agent.entry(agent.id).or_insert(next) } else { next };
+        let index =
+            if has_no_data { *self.by_agent.entry((agent.id, is_cut_off)).or_insert(next) } else { next };
         self.by_module.insert(id, (!is_muted).then_some(index));
         match self.problems.get_mut(index) {
             Some(problem) => {
@@ -125,9 +128,12 @@ impl Collector {
                 since: if has_no_data && is_late { agent.last_contact } else { since },
                 changed_at: since,
                 is_service: module.is_service,
+                is_cut_off,
+                outage: is_cut_off.then_some(HostState::Unreachable),
                 remark: if has_own_reason { remark.to_owned() } else { String::new() },
                 suppressed_by: match () {
                     () if is_paused => "safe mode".to_owned(),
+                    () if is_cut_off => "its site is unreachable".to_owned(),
                     () if module.is_service && is_maintenance_remark(remark) => {
                         "its failing members are in a downtime".to_owned()
                     }
@@ -140,7 +146,11 @@ impl Collector {
 
     /// Removes the problems of single modules that another problem explains.
     fn remove(&mut self, is_explained: impl Fn(&Problem) -> bool) {
-        self.problems.retain(|one| one.module.is_empty() || !is_explained(one));
+        self.retain(|one| one.module.is_empty() || !is_explained(one));
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&Problem) -> bool) {
+        self.problems.retain(is_kept);
         let remaining: HashSet<AgentId> = self.problems.iter().map(|one| one.agent).collect();
         self.agents.retain(|id, _| remaining.contains(id));
     }
@@ -259,7 +269,19 @@ pub(super) async fn collect(store: &Store, agents: &[AgentState], now: i64) -> R
     let ids: Vec<ModuleId> = candidates.iter().map(|one| one.id).collect();
     let modules = store.module_outlines(&ids).await?;
     let enabled: Vec<_> = candidates.iter().filter_map(|one| Some((one, modules.get(&one.id)?))).collect();
-    read!(store, "reading problems", |c| assemble(c, &enabled, fired, now).await)
+    let mut collector: Collector =
+        read!(store, "reading problems", |c| assemble(c, &enabled, fired, now).await)?;
+    // A lost site is one problem, of the built-in agent. Its effects are listed only while that is not.
+    let prefix = site_module("");
+    let is_lost_site = |one: &Problem| {
+        one.status == Status::Critical
+            && one.module.starts_with(&prefix)
+            && collector.agents.get(&one.agent).is_some_and(|agent| is_built_in(&agent.name))
+    };
+    if collector.problems.iter().any(is_lost_site) {
+        collector.retain(|one| !one.is_cut_off || !one.alerts.is_empty());
+    }
+    Ok(collector)
 }
 
 /// Combines modules and alerts into problems.

@@ -29,7 +29,8 @@ macro_rules! select_agents {
     ($from:literal) => {
         concat!(
             "SELECT a.id_agent, a.name, a.id_group, a.disabled<>0, a.address, \
-             CAST(JSON_EXTRACT(o.own, '$.addresses') AS CHAR), CAST(JSON_EXTRACT(i.info, '$.addresses') AS CHAR) FROM ",
+             CAST(JSON_EXTRACT(o.own, '$.addresses') AS CHAR), CAST(JSON_EXTRACT(i.info, '$.addresses') AS CHAR), \
+             CAST(JSON_VALUE(o.own, '$.site') AS CHAR) FROM ",
             $from,
             " LEFT JOIN tagent_own o ON o.id_agent=a.id_agent LEFT JOIN tagent_info i ON i.id_agent=a.id_agent"
         )
@@ -59,7 +60,7 @@ pub(super) const SAVE: Bulk = Bulk {
 /// The agents that have each address.
 pub(super) type Claims = HashMap<String, Vec<Claim>>;
 type Holders = HashMap<String, Holder>;
-type AgentRow = (u32, String, u32, bool, String, Option<String>, Option<String>);
+type AgentRow = (u32, String, u32, bool, String, Option<String>, Option<String>, Option<String>);
 
 /// The claims of all agents, and when they were read. The database has no index of other addresses.
 #[derive(Default)]
@@ -74,10 +75,15 @@ fn canonical(text: &str) -> Option<String> {
 async fn read_claims(c: &mut MySqlConnection, ids: Option<String>) -> Result<Claims, sqlx::Error> {
     let query = ids.map_or_else(|| sqlx::query_as(ALL_AGENTS), |ids| sqlx::query_as(AGENTS).bind(ids));
     let rows: Vec<AgentRow> = query.fetch_all(&mut *c).await?;
+    let groups = crate::admin::pinning::group_pins(c).await?;
     let (mut claims, mut keep_alive) = (Claims::new(), KeepAlive::start());
     let list = |json: Option<String>| json.map_or(Ok(Vec::new()), |json| super::from_json(&json));
-    for (agent, name, group, is_disabled, main, entered, reported) in rows {
+    for (agent, name, group, is_disabled, main, entered, reported, site) in rows {
         keep_alive.tick(c).await?;
+        // The nodes receive traps from their own network, where the address is another host's.
+        if !groups.site(site.as_deref().unwrap_or_default(), GroupId(group)).is_empty() {
+            continue;
+        }
         for (origin, addresses) in [
             (Origin::Main, vec![main]),
             (Origin::Entered, list(entered)?),

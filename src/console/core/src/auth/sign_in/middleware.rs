@@ -147,6 +147,7 @@ fn is_public(path: &str) -> bool {
         "/p/",
         "/manual/",
         "/agent/",
+        "/poller/",
         "/sso/",
         push_urls::PATH_PREFIX,
         share_links::PATH_PREFIX,

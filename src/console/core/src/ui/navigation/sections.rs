@@ -177,6 +177,7 @@ pub const SECTIONS: &[Section] = &[
                 link("/export", "Export", "Prometheus InfluxDB"),
                 link("/settings/sql", "SQL access", "Grafana queries"),
                 link("/sync", "Sync remotes", "isolated networks"),
+                link("/sites", "Sites", mark("pollers proxy satellite branch")),
             ]),
             entry("Pandora FMS", &[
                 link("/import", "Import", "migrate migration move"),

@@ -96,6 +96,7 @@ PUT /alerts/channels/$OWNER-channel {"to": "$OWNER@site.example", "group": "$GRO
 PUT /alerts/rules/$OWNER-rule {"group": "$GROUP", "when": "above 90", "notify": "$OWNER-channel"}
 PUT /alerts/compounds/$OWNER-compound {"agent": "$AGENT", "when": "$MODULES"}
 POST /downtimes {"group": "$GROUP", "module": "$OWNER*", "for": "2h", "reason": "$OWNER downtime"}
+POST /sites {"name": "$OWNER-site", "group": "$GROUP"}
 POST /credentials {"name": "$OWNER-credential", "secret": "hush", "targets": "*", "group": "$GROUP"}
 POST /discovery/tasks {"name": "$OWNER-task", "network": "192.0.2.0/24", "group": "$GROUP"}
 POST /templates {"source": "name: $OWNER-template", "group": "$GROUP"}

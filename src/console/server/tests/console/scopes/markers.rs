@@ -248,7 +248,7 @@ async fn administrator_of_all_groups_sees_every_marker() {
         text += &user.web.get(&route.url(Place::Outside).0).await.text;
     }
     let names = "group ancestor agent alias child module unit section package log old pending channel rule compound credential \
-                 user target graph dashboard report map remote session";
+                 user target graph dashboard report map remote session site";
     let texts = "comment description value event incident system note failure line downtime token trap stray terminal link";
     let markers = names.split(' ').map(|name| format!("zqx-{name}"));
     let markers = markers.chain(texts.split(' ').map(|text| format!("zqx {text}")));

@@ -4,6 +4,7 @@ use crate::alert::{AggregateValue, Condition, Sample};
 use crate::check::device_outage::Siblings;
 use crate::check::http::outage::UrlOutage;
 use crate::safe_mode::is_paused;
+use crate::site::is_unreachable;
 use crate::{Agent, Context, Module, ModuleId, ModuleState, ModuleType, Outcome, Status, effective_interval};
 
 /// The module being evaluated.
@@ -152,7 +153,9 @@ impl Subject<'_> {
         // An unknown status is no evidence that a problem has ended.
         let is_unknown = self.has_no_value() || (state.status == Status::Unknown && condition.tests_status());
         let is_untestable = is_unknown && !condition.fires_without_data();
-        if state.status == Status::NotInit || is_untestable || is_paused(state.status, &state.last_error) {
+        let is_excused =
+            is_paused(state.status, &state.last_error) || is_unreachable(state.status, &state.last_error);
+        if state.status == Status::NotInit || is_untestable || is_excused {
             return Verdict::Indeterminate;
         }
         // A failure, as when both nodes miss an unreliable target, does not show that the data is complete again.

@@ -15,6 +15,9 @@ pub(crate) enum SnmpCommand {
 pub(crate) struct SnmpBrowse {
     /// Host name or IP address, with :PORT unless it is 161
     pub(crate) host: String,
+    /// Read the device from a poller of this site
+    #[arg(long)]
+    pub(crate) site: Option<String>,
     /// SNMP version. By default 3 if there is a user or an authentication protocol, and otherwise 2c
     #[arg(long, value_name = "VERSION", value_parser = ["1", "2c", "3"])]
     pub(crate) snmp_version: Option<String>,

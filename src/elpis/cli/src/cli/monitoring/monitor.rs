@@ -44,6 +44,9 @@ pub(crate) enum Check {
         /// Also show whether adding the check to this agent would create the agent
         #[arg(long)]
         agent: Option<String>,
+        /// Run the check on a poller of this site. The default is the agent's site
+        #[arg(long)]
+        site: Option<String>,
         #[command(flatten)]
         files: CheckFiles,
     },
@@ -114,6 +117,9 @@ pub(crate) struct CheckAdd {
     /// target
     #[arg(long)]
     pub(crate) agent: Option<String>,
+    /// Run the check on the pollers of this site. The default agent is then TARGET@SITE
+    #[arg(long)]
+    pub(crate) site: Option<String>,
     /// Fail instead of creating the agent if it does not exist
     #[arg(long)]
     pub(crate) existing_agent: bool,

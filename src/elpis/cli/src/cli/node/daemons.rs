@@ -178,6 +178,37 @@ pub(crate) struct TrapServerOptions {
 }
 
 #[derive(Args, Debug)]
+pub(crate) struct PollerOptions {
+    /// A console of the cluster. The poller learns the other nodes' addresses; repeat this if it reaches them by others
+    #[arg(long, value_name = "HOST:PORT", required = true, value_parser = parse_server)]
+    pub(crate) server: Vec<String>,
+    /// File with the site's token ("-" for standard input). It is needed only until the poller has enrolled
+    #[arg(long, value_name = "FILE")]
+    pub(crate) enroll_token_file: Option<PathBuf>,
+    /// Directory for the poller's key, its checks and their buffered results
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data: PathBuf,
+    /// Name to enroll with. The default is the host name
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Maximum size of the buffered results, in MiB. Beyond it, the oldest are discarded
+    #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) buffer_size: u32,
+    /// Run plugin and WMI checks through the plugin server at this socket. Without it, they are refused
+    #[arg(long, value_name = "PATH")]
+    pub(crate) plugin_socket: Option<PathBuf>,
+}
+
+/// Parses a console's address, also as a URL, into `HOST:PORT`.
+fn parse_server(input: &str) -> Result<String, String> {
+    let address = input.trim().trim_start_matches("https://").trim_end_matches('/');
+    let (host, port) = elpis_monitor::check::definition::parse_host_port(address)
+        .map_err(|_| "enter a host name or IP address, optionally followed by :PORT")?;
+    let port = port.unwrap_or(443);
+    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+#[derive(Args, Debug)]
 pub(crate) struct RemoteGatewayOptions {
     /// Socket to listen on without systemd, which otherwise passes one as standard input. Only the current user can
     /// open it

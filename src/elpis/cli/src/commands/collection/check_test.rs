@@ -22,7 +22,8 @@ pub(crate) async fn run(
         parse(&response)?;
     let (plain, note) = summary.split_at(summary.find(": ").unwrap_or(summary.len()));
     let summary = reformat_value(&value.unwrap_or_default(), plain) + note;
-    let place = if node.is_empty() { node } else { format!(" on node {node}") };
+    let kind = if elpis_monitor::site::site_of(&node).is_empty() { "node" } else { "poller" };
+    let place = if node.is_empty() { node } else { format!(" on {kind} {node}") };
     print_outcome(
         scope,
         &response,

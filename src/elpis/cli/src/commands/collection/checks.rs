@@ -29,15 +29,16 @@ pub(crate) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
             let selector = edit::ModuleSelector { name: pattern, agent, checks: true, expect_single: false };
             edit::set_modules(cluster, scope, selector, settings, dry_run).await?;
         }
-        Check::Test { check, agent, files } => {
+        Check::Test { check, agent, site, files } => {
             let AddCheckRequest { script, ca, .. } = read_check_files(&files)?;
-            check_test::run(cluster, scope, TestCheckRequest { check, agent, script, ca }).await?;
+            check_test::run(cluster, scope, TestCheckRequest { check, agent, script, ca, site }).await?;
         }
-        Check::Add(CheckAdd { from: Some(file), agent, interval, existing_agent, files, .. }) => {
+        Check::Add(CheckAdd { from: Some(file), agent, site, interval, existing_agent, files, .. }) => {
             let documents = read_check_files(&files)?;
             let request = |check| AddCheckRequest {
                 check,
                 agent: agent.clone(),
+                site: site.clone(),
                 interval_s: interval.into(),
                 existing_agent,
                 ..documents.clone()
@@ -59,11 +60,12 @@ pub(crate) async fn check(cluster: &ClusterClient, scope: &GlobalOptions, comman
                 print_notice(scope, &format!("Agents that did not exist and were created: {names}"));
             }
         }
-        Check::Add(CheckAdd { check, agent, name, interval, existing_agent, files, .. }) => {
+        Check::Add(CheckAdd { check, agent, site, name, interval, existing_agent, files, .. }) => {
             let check = check.unwrap_or_default();
             let body = json!(AddCheckRequest {
                 check,
                 agent,
+                site,
                 name,
                 interval_s: interval.into(),
                 existing_agent,

@@ -84,6 +84,7 @@ fn read_device(options: &SnmpBrowse) -> Result<SnmpDevice> {
     let stored_user = of_user.map(|name| format!("${{credential:{name}:user}}"));
     Ok(SnmpDevice {
         target: options.host.clone(),
+        site: text(&options.site),
         snmp_version: snmp_version.to_owned(),
         community: read_secret(options.community_file.as_deref(), of_community)?.unwrap_or_default(),
         snmp_user: options.snmp_user.clone().or(stored_user).unwrap_or_default(),

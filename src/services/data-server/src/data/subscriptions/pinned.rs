@@ -31,6 +31,33 @@ impl PinOffer {
 }
 
 impl Subscriber {
+    /// Counts one second against the source's heartbeat.
+    pub(super) fn count_missed_heartbeat(&mut self) {
+        if self.offer.shards.is_empty() {
+            return;
+        }
+        self.offer.missed_heartbeats = self.offer.missed_heartbeats.saturating_add(1);
+        if self.offer.missed_heartbeats == MISSED_HEARTBEATS_TO_CLOSE && self.shards.is_empty() {
+            self.sender.close("the source sends no heartbeats");
+        }
+    }
+
+    /// Returns whether the source has become available or unavailable.
+    pub(super) fn update_availability(&mut self, is_live: bool, now: i64) -> bool {
+        let offer = &mut self.offer;
+        let is_available =
+            is_live && !offer.shards.is_empty() && offer.missed_heartbeats <= MAX_MISSED_HEARTBEATS;
+        let has_changed = is_available != offer.available_since.is_some();
+        if has_changed {
+            offer.available_since = is_available.then_some(now);
+        }
+        if has_changed && !is_available {
+            // An outdated list would exempt these checks from unknown detection forever.
+            self.in_flight.clear();
+        }
+        has_changed
+    }
+
     pub(super) fn is_on_any(&self, nodes: &[String]) -> bool {
         nodes.iter().any(|node| **node == *self.sender.node)
     }
@@ -55,29 +82,16 @@ impl Subscriptions {
     /// Counts one second against each source's heartbeat. `is_behind` means that heartbeats may be waiting to be read.
     pub(in crate::data) fn tick(&mut self, is_behind: bool, now: i64) {
         self.tick_expectations();
-        for subscriber in self.sources.values_mut().filter(|one| !is_behind && !one.offer.shards.is_empty()) {
-            subscriber.offer.missed_heartbeats = subscriber.offer.missed_heartbeats.saturating_add(1);
-            if subscriber.offer.missed_heartbeats == MISSED_HEARTBEATS_TO_CLOSE
-                && subscriber.shards.is_empty()
-            {
-                subscriber.sender.close("the source sends no heartbeats");
-            }
-        }
+        self.sources.values_mut().filter(|_| !is_behind).for_each(Subscriber::count_missed_heartbeat);
+        self.sites.tick(is_behind, now);
         self.update_availability(now);
     }
 
     pub(super) fn update_availability(&mut self, now: i64) {
-        for Subscriber { sender, offer, in_flight, .. } in self.sources.values_mut() {
-            let is_live = self.nodes.get(&*sender.node).is_some_and(|is_live| *is_live);
-            let is_available =
-                is_live && !offer.shards.is_empty() && offer.missed_heartbeats <= MAX_MISSED_HEARTBEATS;
-            if is_available != offer.available_since.is_some() {
-                offer.available_since = is_available.then_some(now);
-                self.outdated_shards.extend(&offer.shards);
-                if !is_available {
-                    // An outdated list would exempt these checks from unknown detection forever.
-                    in_flight.clear();
-                }
+        for subscriber in self.sources.values_mut() {
+            let is_live = self.nodes.get(&*subscriber.sender.node).is_some_and(|is_live| *is_live);
+            if subscriber.update_availability(is_live, now) {
+                self.outdated_shards.extend(&subscriber.offer.shards);
             }
         }
     }
@@ -90,6 +104,7 @@ impl Subscriptions {
         let shards = std::mem::take(&mut self.outdated_shards).into_iter().filter(|shard| is_active(*shard));
         let agents = shards.flat_map(|shard| cache.shard_agents(shard)).filter_map(|agent| cache.get(*agent));
         let agents: Vec<_> = agents
+            .filter(|cached| cached.site.is_empty())
             .map(|cached| (cached, self.stand_in_nodes(cached)))
             .filter(|(cached, stand_ins)| !cached.pinned_nodes.is_empty() || !stand_ins.is_empty())
             .collect();

@@ -4,6 +4,7 @@ use super::{Subscriber, Subscriptions};
 use crate::agent_cache::CachedAgent;
 use elpis_cluster_core::reachability::Node;
 use elpis_monitor::pinning::node_weight;
+use elpis_monitor::site::site_of;
 use elpis_monitor::{AgentId, ModuleId, ModuleType};
 use elpis_source_api::{CheckAssignment, RepeatRequest, ToSource};
 use std::cmp::Reverse;
@@ -24,7 +25,10 @@ impl Subscriptions {
         cached: &CachedAgent,
         module_type: ModuleType,
     ) -> Vec<Node> {
-        let capable = self.sources.values().filter(|one| one.can_repeat(cached, module_type));
+        let capable = self
+            .sources_in(&cached.site)
+            .map(|(_, one)| one)
+            .filter(|one| one.can_repeat(cached, module_type));
         let rank = |one: &Subscriber| {
             Reverse((one.is_on_any(&cached.pinned_nodes), node_weight(cached.agent.id, &one.sender.node)))
         };
@@ -34,9 +38,10 @@ impl Subscriptions {
 
     /// Sends requests to a node's newest source of checks. If it has gone, the next tick asks another node.
     pub(in crate::data) fn send_repeats(&self, node: &Node, requests: Vec<RepeatRequest>) {
-        let newest =
-            self.sources.values().rfind(|one| one.sender.node == *node && !one.offer.shards.is_empty());
-        if let Some(source) = newest {
+        let mut sources = self.sources_in(site_of(node));
+        if let Some((_, source)) =
+            sources.rfind(|(_, one)| one.sender.node == *node && !one.offer.shards.is_empty())
+        {
             source.sender.send(&ToSource::Repeat(requests));
         }
     }
@@ -67,8 +72,7 @@ impl Subscriptions {
     pub(super) fn stand_in_runner(&self, cached: &CachedAgent, assignment: &CheckAssignment) -> Option<u64> {
         let (_, node) = self.stand_ins.get(&assignment.module)?;
         let (id, _) = self
-            .sources
-            .iter()
+            .sources_in(&cached.site)
             .rfind(|(_, one)| one.sender.node == *node && one.can_repeat(cached, assignment.module_type))?;
         Some(*id)
     }

@@ -4,7 +4,8 @@ use super::job_metrics::{BackupAge, Operations};
 use super::report::Report;
 use super::status::ClusterStatus;
 use super::{
-    discovery, export_targets, identity_providers, policies, remote_gateways, report_schedules, sync_remotes,
+    discovery, export_targets, identity_providers, policies, remote_gateways, report_schedules, sites,
+    sync_remotes,
 };
 use crate::RunContext;
 use elpis_monitor::alert::Condition;
@@ -13,13 +14,16 @@ use elpis_store::export::ExportTargetRow;
 use elpis_store::identity_providers::ProviderState;
 use elpis_store::policies::PolicyHealth;
 use elpis_store::report_schedules::planning::ScheduleHealth;
+use elpis_store::sites::SiteRow;
 use elpis_store::{Store, StoreError, SyncRemoteRow};
 use elpis_tasks::{Cached, Tasks};
+use std::collections::HashMap;
 
 pub(super) struct FeatureMonitor {
     backup: Cached<Option<BackupAge>>,
     is_archiving_enabled: Cached<bool>,
     invalid_rules: Cached<Vec<String>>,
+    sites: Cached<Vec<SiteRow>>,
     sync_remotes: Cached<Vec<SyncRemoteRow>>,
     export_targets: Cached<Vec<ExportTargetRow>>,
     discovery_tasks: Cached<Vec<Task>>,
@@ -35,6 +39,7 @@ impl FeatureMonitor {
             backup: tasks.cached(),
             is_archiving_enabled: tasks.cached(),
             invalid_rules: tasks.cached(),
+            sites: tasks.cached(),
             sync_remotes: tasks.cached(),
             export_targets: tasks.cached(),
             discovery_tasks: tasks.cached(),
@@ -54,6 +59,10 @@ impl FeatureMonitor {
         status: &ClusterStatus,
     ) -> Result<(), StoreError> {
         let (store, cluster, now) = (&run.store, run.cluster(), report.now);
+        let rows = self.sites.get_while(store.sites(), Vec::is_empty).await?;
+        let needs_counts = rows.iter().any(|row| sites::lacks_poller(row, now));
+        let agents = if needs_counts { store.site_agent_counts().await? } else { HashMap::new() };
+        sites::measure(report, rows, &agents);
         sync_remotes::measure(
             report,
             self.sync_remotes.get_while(store.sync_remotes(), Vec::is_empty).await?,

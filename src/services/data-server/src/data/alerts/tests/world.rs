@@ -73,6 +73,7 @@ impl Database {
             credentials: Default::default(),
             pinned_nodes: Vec::new(),
             has_pin_fallback: false,
+            site: String::new(),
         }
     }
 }

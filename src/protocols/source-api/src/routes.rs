@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 
 /// A node's part in running the checks of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ShardRoute {
+pub struct ShardRoute {
     /// The node whose data server assigns the checks and evaluates their results.
-    pub(crate) owner: NodeId,
+    pub owner: NodeId,
     /// Whether this node is the shard's prober, which runs all checks that are not pinned.
-    pub(crate) is_prober: bool,
+    pub is_prober: bool,
     /// Whether this node offers to run the checks that are pinned to it.
-    pub(crate) offers_pinned: bool,
+    pub offers_pinned: bool,
 }
 
 /// The route of each shard for which checks may run on this node.
-pub(crate) type Routes = BTreeMap<u16, ShardRoute>;
+pub type Routes = BTreeMap<u16, ShardRoute>;
 
 /// Returns the routes of `node`. Only the data servers know the pins, so it offers to run pinned checks of every shard.
-pub(crate) fn routes_of(map: &ClusterMap, node: NodeId) -> Routes {
+pub fn routes_of(map: &ClusterMap, node: NodeId) -> Routes {
     let offers_pinned = map.has_role(node, Role::NetworkServer);
     let owned = (0u16..).zip(&map.shards).filter(|(_, owner)| offers_pinned && owner.node != 0);
     let offered = owned.map(|(shard, owner)| (shard, owner.node, false));
@@ -28,6 +28,13 @@ pub(crate) fn routes_of(map: &ClusterMap, node: NodeId) -> Routes {
         .chain(probed)
         .map(|(shard, owner, is_prober)| (shard, ShardRoute { owner, is_prober, offers_pinned }))
         .collect()
+}
+
+/// Returns the routes of a poller, which offers to run its site's checks in every shard.
+pub fn poller_routes(map: &ClusterMap) -> Routes {
+    let owned = (0u16..).zip(&map.shards).filter(|(_, owner)| owner.node != 0);
+    let route = |owner| ShardRoute { owner, is_prober: false, offers_pinned: true };
+    owned.map(|(shard, owner)| (shard, route(owner.node))).collect()
 }
 
 #[cfg(test)]

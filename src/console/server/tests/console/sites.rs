@@ -1,0 +1,113 @@
+//! Tests of sites: their settings, who may assign them, and which agents are in them. The system tests run pollers.
+
+use crate::downtimes::{call, input_value, ok};
+use crate::roles::{Client, PASSWORD, add_user, expect};
+use crate::support::node::World;
+use crate::support::web::WebClient;
+use serde_json::{Value, json};
+
+/// Adds the site branch-1, whose poller edge was last seen long ago.
+pub(crate) async fn add_site(world: &World) {
+    let status = r#"{"node": "n1", "address": "192.0.2.7", "version": "0.5.0", "checks": 40}"#;
+    for sql in [
+        "INSERT INTO tsite (id, name) VALUES (1, 'branch-1')".to_owned(),
+        format!(
+            "INSERT INTO tpoller (id_site, name, public_key, enrolled_at, last_seen, status) VALUES (1, 'edge', 'k', 1, 1, '{status}')"
+        ),
+    ] {
+        world.db.execute(&sql).await.unwrap();
+    }
+}
+
+/// Adds the groups A and B with the sites a and b, and the site hq without a group.
+async fn start() -> World {
+    let world = crate::roles::start().await;
+    for name in ["A", "B"] {
+        ok(&world, "POST", "groups", json!({ "name": name })).await;
+        let added = ok(&world, "POST", "sites", json!({ "name": name, "group": name })).await;
+        assert_eq!(added["notice"], format!("The checks of the group {name} run in this site."));
+    }
+    ok(&world, "POST", "sites", json!({ "name": "hq" })).await;
+    world
+}
+
+async fn agent_counts(world: &World) -> Vec<u64> {
+    let sites = ok(world, "GET", "sites", Value::Null).await;
+    sites.as_array().unwrap().iter().map(|site| site["agents"].as_u64().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_site_has_its_own_agent_for_an_address_and_no_check_moves_unasked() {
+    let world = start().await;
+    let add = async |site: Option<&str>, agent: Option<&str>| {
+        call(&world, "POST", "checks", json!({ "check": "ping 10.0.0.1", "site": site, "agent": agent }))
+            .await
+    };
+    for (site, agent, group) in [("a", "10.0.0.1@a", "A"), ("B", "10.0.0.1@b", "B")] {
+        let (_, added) = add(Some(site), None).await;
+        assert_eq!((&added["agent"], &added["group"]), (&json!(agent), &json!(group)), "{added}");
+    }
+    assert_eq!(add(None, None).await.1["agent"], "10.0.0.1");
+    assert_eq!(add(Some("hq"), Some("router")).await.0, 201);
+    expect(add(Some("a"), Some("10.0.0.1")).await, 400, "run on the cluster's nodes");
+    expect(add(Some("a"), Some("router")).await, 400, "run in the site hq");
+    expect(add(Some("c"), None).await, 400, "there is no site c");
+    assert_eq!(agent_counts(&world).await, [1, 1, 1]);
+
+    expect(call(&world, "DELETE", "sites/a", Value::Null).await, 409, "agents: 1");
+    ok(&world, "PATCH", "agents/10.0.0.1@a", json!({ "site": "cluster" })).await;
+    ok(&world, "DELETE", "sites/a", Value::Null).await;
+    assert_eq!(world.db.rows("SELECT site FROM tgroup_site").await.unwrap(), ["b"]);
+    expect(call(&world, "PATCH", "sites/b", json!({ "group": "C" })).await, 400, "there is no group");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_customer_uses_only_its_own_site_and_cannot_move_secrets_there() {
+    let world = start().await;
+    ok(&world, "POST", "checks", json!({ "check": "ping 10.0.0.1", "site": "hq", "agent": "managed" })).await;
+    ok(&world, "PATCH", "agents/managed", json!({ "group": "A" })).await;
+    add_user(&world, "kim", "administrator", Some("A")).await;
+    let mut kim = Client::sign_in(&world, "kim", PASSWORD).await;
+    let (_, sites) = kim.call("GET", "sites", Value::Null).await;
+    assert_eq!(Vec::from_iter(sites.as_array().unwrap().iter().map(|site| &site["name"])), ["a"]);
+    let check = |site: &str| json!({ "check": "ping 10.0.0.2", "site": site });
+    assert_eq!(kim.call("POST", "checks", check("a")).await.0, 201);
+    for site in ["b", "hq"] {
+        expect(kim.call("POST", "checks", check(site)).await, 400, "there is no site");
+        assert_eq!(kim.call("POST", "checks/test", check(site)).await.0, 404);
+    }
+    for setting in ["a", ""] {
+        expect(kim.call("PATCH", "agents/managed", json!({ "site": setting })).await, 403, "existing checks");
+    }
+    assert_eq!(kim.call("POST", "sites/a/token", Value::Null).await.0, 403);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_defines_a_site_and_its_group_at_once() {
+    let world = crate::roles::start().await;
+    let file = json!({
+        "version": 1,
+        "sites": [{ "name": "a", "group": "A" }],
+        "groups": [{ "name": "A", "site": "a" }],
+        "agents": [{ "name": "plc", "group": "A" }],
+    });
+    ok(&world, "POST", "config", file.clone()).await;
+    assert_eq!(ok(&world, "POST", "config", file).await["changed"], 0);
+    assert_eq!(agent_counts(&world).await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_shows_a_token_once_and_revokes_a_poller_with_it() {
+    let world = World::start().await;
+    add_site(&world).await;
+    let mut web = WebClient::signed_in(&world).await;
+    let page = web.get("/sites/branch-1/pollers").await.text;
+    assert!(page.contains("not connected") && page.contains("192.0.2.7"), "{page}");
+    let form = format!("csrf={}", input_value(&page, "csrf"));
+    assert!(web.post("/sites/branch-1/token", &form).await.text.contains("echo elpis_site_"));
+    let tokens = async || world.db.rows("SELECT CAST(LENGTH(token_hash) AS CHAR) FROM tsite").await.unwrap();
+    assert_eq!(tokens().await, ["64"]);
+    web.post("/sites/branch-1/pollers/edge/revoke", &form).await;
+    assert_eq!(tokens().await, ["0"]);
+    assert_eq!(ok(&world, "GET", "sites/branch-1", Value::Null).await["state"], "waiting");
+}

@@ -1,0 +1,431 @@
+//! The poller's main loop.
+
+use crate::assignments::Assignments;
+use crate::buffer::{Buffer, Position, Record};
+use crate::clock::{Clock, Local};
+use crate::delivery::{self, Delivery};
+use crate::directory::{BUFFER, CHECKS, Directory, IDENTITY, STATE};
+use crate::identity::Identity;
+use crate::link::{self, Event};
+use crate::{Config, PollerError};
+use elpis_monitor::check::CHECK_TYPES;
+use elpis_node_api::boottime_ms;
+use elpis_probe::{Limits, Prober};
+use elpis_source_api::poller::{
+    ClusterAccess, FromPoller, HEARTBEAT_INTERVAL, Heartbeat, Load, Losses, MAX_MESSAGE_BYTES,
+    REPLAY_AFTER_S, ToPoller, VERSION,
+};
+use elpis_source_api::{ConnectionId, Reading, encode_frame};
+use elpis_sources::network::Runner;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+const MAX_IN_FLIGHT: usize = 8_192;
+/// Maximum number of concurrent test runs and walks.
+const MAX_REQUESTS: usize = 64;
+/// Results are buffered and sent at most this often.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
+/// Results that the cluster does not take at once are synced to disk at this interval.
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+const SAVE_INTERVAL: Duration = Duration::from_secs(600);
+/// Losses are reported for this many heartbeats after the last one.
+const LOSS_HEARTBEATS: u32 = 900;
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// The content of the state file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    clock: Clock,
+    losses: Losses,
+}
+
+/// What belongs to one connection.
+struct Connection {
+    outgoing: mpsc::Sender<Vec<u8>>,
+    delivery: Delivery,
+    /// Whether the last heartbeat has announced a replay.
+    is_replaying: bool,
+    requests: JoinSet<FromPoller>,
+}
+
+struct Engine<'a> {
+    config: &'a Config,
+    directory: &'a Directory,
+    identity: Identity,
+    cluster: watch::Sender<ClusterAccess>,
+    /// Its losses are those that were last saved.
+    state: State,
+    loss_heartbeats: u32,
+    assignments: Assignments,
+    runner: Runner,
+    unbuffered: Vec<Reading>,
+    buffer: Buffer,
+    connection: Option<Connection>,
+    syncs: JoinSet<std::io::Result<()>>,
+    next_flush: Instant,
+    next_tick: Instant,
+    next_sync: Instant,
+    /// The oldest uncommitted record at the last time for a sync.
+    start_at_sync: Position,
+    next_save: Instant,
+    is_saving_failing: bool,
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the offset of the system clock from the cluster clock is measured"
+)]
+fn local_time() -> Local {
+    let wall_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    Local { boot_ms: boottime_ms(), wall_ms: i64::try_from(wall_ms).unwrap_or(0) }
+}
+
+fn new_runner(config: &Config) -> Runner {
+    // No lease is needed: two pollers may run a check at once, and the data server stores each slot once.
+    let prober = Prober::new(Limits::default(), Arc::new(|| true));
+    let prober = match &config.plugin_socket {
+        Some(socket) => prober.with_plugin_socket(socket.clone()),
+        None => prober,
+    };
+    Runner::new(prober, MAX_IN_FLIGHT)
+}
+
+fn check_types(config: &Config) -> Vec<String> {
+    let needs_plugins =
+        |name: &str| CHECK_TYPES.iter().any(|one| one.name == name && one.uses_plugin_server());
+    let allowed =
+        elpis_probe::check_types().filter(|name| config.plugin_socket.is_some() || !needs_plugins(name));
+    allowed.map(str::to_owned).collect()
+}
+
+/// Runs an enrolled poller until `stop` is cancelled.
+pub(crate) async fn run(
+    config: &Config,
+    directory: &Directory,
+    identity: Identity,
+    stop: &CancellationToken,
+) -> Result<(), PollerError> {
+    let (events_tx, mut events) = mpsc::channel(4);
+    let mut engine = Engine::open(config, directory, identity)?;
+    let mut link = JoinSet::new();
+    link.spawn(link::maintain(engine.identity.dialer(config)?, engine.cluster.subscribe(), events_tx));
+    loop {
+        let until = engine.next_wakeup();
+        tokio::select! {
+            () = stop.cancelled() => return engine.close(),
+            Some(event) = events.recv() => engine.handle_event(event)?,
+            repeated = engine.runner.wait() => {
+                repeated.into_values().for_each(|results| engine.send(&FromPoller::Repeated(results)));
+            }
+            Some(response) = next_response(&mut engine.connection) => engine.send(&response),
+            Some(synced) = engine.syncs.join_next() => {
+                synced.unwrap_or_else(|error| Err(error.into())).map_err(engine.buffer_error())?;
+            }
+            () = sleep_until(until) => {}
+        }
+        engine.advance()?;
+    }
+}
+
+async fn next_response(connection: &mut Option<Connection>) -> Option<FromPoller> {
+    let response = connection.as_mut()?.requests.join_next().await?;
+    response.inspect_err(|error| tracing::error!(%error, "a test run or walk has failed")).ok()
+}
+
+impl<'a> Engine<'a> {
+    fn open(
+        config: &'a Config,
+        directory: &'a Directory,
+        identity: Identity,
+    ) -> Result<Engine<'a>, PollerError> {
+        let mut state: State = directory.read_json(STATE)?.unwrap_or_default();
+        // Without the ID, every start counts as a reboot.
+        state.clock.resume(std::fs::read_to_string(BOOT_ID).unwrap_or_default().trim(), local_time());
+        let parse = |file: Vec<u8>| {
+            Assignments::parse(&file).or_else(|| {
+                tracing::warn!("cannot read the saved checks; none run until the cluster is reached");
+                None
+            })
+        };
+        let (path, now) = (directory.path(BUFFER), Instant::now());
+        let mut engine = Engine {
+            config,
+            directory,
+            cluster: watch::Sender::new(identity.cluster.clone()),
+            identity,
+            loss_heartbeats: 0,
+            assignments: directory.read(CHECKS)?.and_then(parse).unwrap_or_default(),
+            runner: new_runner(config),
+            unbuffered: Vec::new(),
+            buffer: Buffer::open(&path, config.buffer_bytes, state.losses)
+                .map_err(PollerError::file(&path))?,
+            state,
+            connection: None,
+            syncs: JoinSet::new(),
+            next_flush: now,
+            next_tick: now,
+            next_sync: now,
+            start_at_sync: (0, 0),
+            next_save: now,
+            is_saving_failing: false,
+        };
+        engine.save();
+        engine.schedule_all()?;
+        Ok(engine)
+    }
+
+    fn close(mut self) -> Result<(), PollerError> {
+        self.flush()?;
+        self.save();
+        let error = self.buffer_error();
+        self.buffer.close().map_err(error)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.state.clock.now_ms(boottime_ms())
+    }
+
+    fn buffer_error(&self) -> impl Fn(std::io::Error) -> PollerError + use<> {
+        let path = self.directory.path(BUFFER);
+        move |error| PollerError::file(&path)(error)
+    }
+
+    fn checks_error(&self) -> impl Fn(elpis_source_api::WireError) -> PollerError + use<> {
+        let path = self.directory.path(CHECKS);
+        move |error| PollerError::file(&path)(error)
+    }
+
+    fn schedule_all(&mut self) -> Result<(), PollerError> {
+        let (now_ms, error) = (self.now_ms(), self.checks_error());
+        for agent in self.assignments.agents() {
+            self.runner.set_agent(&agent.map_err(&error)?, now_ms);
+        }
+        Ok(())
+    }
+
+    fn next_wakeup(&mut self) -> Instant {
+        let flush = (!self.unbuffered.is_empty()).then_some(self.next_flush);
+        [self.runner.next_start(self.now_ms()), flush]
+            .into_iter()
+            .flatten()
+            .fold(self.next_tick, Instant::min)
+    }
+
+    fn advance(&mut self) -> Result<(), PollerError> {
+        let (now, now_ms) = (Instant::now(), self.now_ms());
+        self.runner.take_readings(now_ms, |reading| self.unbuffered.push(reading));
+        self.runner.dispatch(now_ms);
+        if now >= self.next_flush && !self.unbuffered.is_empty() {
+            self.next_flush = now + FLUSH_INTERVAL;
+            self.flush()?;
+            self.deliver()?;
+        }
+        if now >= self.next_tick {
+            self.next_tick = now + HEARTBEAT_INTERVAL;
+            self.tick(now)?;
+        }
+        Ok(())
+    }
+
+    fn tick(&mut self, now: Instant) -> Result<(), PollerError> {
+        let is_connected = self.send_heartbeat()?;
+        if now >= self.next_sync && self.syncs.is_empty() {
+            self.next_sync = now + SYNC_INTERVAL;
+            let files = self.buffer.take_unsynced();
+            let is_stuck =
+                std::mem::replace(&mut self.start_at_sync, self.buffer.start()) == self.buffer.start();
+            if !files.is_empty() && (is_stuck || self.connection.as_ref().is_none_or(|one| one.is_replaying))
+            {
+                self.syncs.spawn_blocking(move || files.iter().try_for_each(|file| file.sync_data()));
+            }
+        }
+        if self.buffer.losses != self.state.losses {
+            let Losses { overflow, wrong_time, damaged_files } = self.buffer.losses;
+            tracing::warn!(overflow, wrong_time, damaged_files, "results have been discarded");
+            (self.loss_heartbeats, self.next_save) = (0, now);
+        } else if is_connected && self.state.losses != Losses::default() {
+            self.loss_heartbeats += 1;
+            if self.loss_heartbeats >= LOSS_HEARTBEATS {
+                (self.buffer.losses, self.next_save) = (Losses::default(), now);
+            }
+        }
+        if now >= self.next_save || (self.assignments.is_changed && !self.is_saving_failing) {
+            self.save();
+        }
+        Ok(())
+    }
+
+    /// Saves the state and the checks. A failure is not fatal: the disk may be full of results that can still be delivered.
+    fn save(&mut self) {
+        self.state.clock.prepare_saving(local_time());
+        self.state.losses = self.buffer.losses;
+        let saved = self.directory.write_json(STATE, &self.state).and_then(|()| self.save_assignments());
+        let was_failing = std::mem::replace(&mut self.is_saving_failing, saved.is_err());
+        self.next_save = Instant::now() + if saved.is_ok() { SAVE_INTERVAL } else { SYNC_INTERVAL };
+        if let Some(error) = saved.err().filter(|_| !was_failing) {
+            tracing::error!(%error, "cannot save the checks; a restart without the cluster would use earlier ones");
+        }
+    }
+
+    fn save_assignments(&mut self) -> Result<(), PollerError> {
+        if self.assignments.is_changed {
+            self.directory.write(CHECKS, &self.assignments.to_file().map_err(self.checks_error())?)?;
+            self.assignments.is_changed = false;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), PollerError> {
+        let (era, written_at) = (self.state.clock.era(), self.now_ms().div_euclid(1000));
+        let record = Record { era, written_at, readings: std::mem::take(&mut self.unbuffered) };
+        delivery::store(&mut self.buffer, record).map_err(self.buffer_error())
+    }
+
+    /// Sends buffered results, once their times can be corrected.
+    fn deliver(&mut self) -> Result<(), PollerError> {
+        let (now, error) = (self.now_ms().div_euclid(1000), self.buffer_error());
+        while let Some(connection) = self.connection.as_mut().filter(|_| self.state.clock.is_synchronized()) {
+            let (delivery, clock) = (&mut connection.delivery, &self.state.clock);
+            let Some(frame) = delivery.next_frame(&mut self.buffer, clock, now).map_err(&error)? else {
+                break;
+            };
+            if !connection.is_replaying
+                && delivery.delay_s(&mut self.buffer, clock, now).map_err(&error)? > REPLAY_AFTER_S
+            {
+                self.send_heartbeat()?;
+            }
+            self.send_frame(frame);
+        }
+        Ok(())
+    }
+
+    /// Returns whether there is a connection.
+    fn send_heartbeat(&mut self) -> Result<bool, PollerError> {
+        let (now_ms, error) = (self.now_ms(), self.buffer_error());
+        let lag_s = u32::try_from(self.runner.take_lag_ms(now_ms) / 1000).unwrap_or(u32::MAX);
+        let Some(connection) = &mut self.connection else { return Ok(false) };
+        let delay_s =
+            connection.delivery.delay_s(&mut self.buffer, &self.state.clock, now_ms.div_euclid(1000));
+        let delay_s = delay_s.map_err(error)?;
+        connection.is_replaying = delay_s > REPLAY_AFTER_S;
+        let checks = u32::try_from(self.runner.check_count()).unwrap_or(u32::MAX);
+        let load =
+            Load { checks, lag_s, buffered_bytes: self.buffer.bytes(), delay_s, losses: self.buffer.losses };
+        let in_progress = self.runner.long_running(Instant::now());
+        self.send(&FromPoller::Heartbeat(Heartbeat { sent_at_ms: boottime_ms(), in_progress, load }));
+        Ok(true)
+    }
+
+    fn send(&mut self, message: &FromPoller) {
+        match encode_frame(message) {
+            Ok(frame) => self.send_frame(frame),
+            Err(error) => tracing::error!(%error, "cannot encode a message for the cluster"),
+        }
+    }
+
+    /// A full queue ends the connection. The next one resends the results.
+    fn send_frame(&mut self, frame: Vec<u8>) {
+        self.connection.take_if(|connection| connection.outgoing.try_send(frame).is_err());
+    }
+
+    fn handle_event(&mut self, event: Event) -> Result<(), PollerError> {
+        match event {
+            Event::Connected(outgoing) => {
+                let (delivery, requests) = (Delivery::default(), JoinSet::new());
+                self.connection = Some(Connection { outgoing, delivery, is_replaying: false, requests });
+                let (release, check_types) = (env!("CARGO_PKG_VERSION").to_owned(), check_types(self.config));
+                self.send(&FromPoller::Hello { version: VERSION, release, check_types });
+                self.send_heartbeat().map(drop)
+            }
+            Event::Disconnected => {
+                self.connection = None;
+                self.flush()?;
+                self.state.clock.prepare_saving(local_time());
+                self.state.clock.lose_synchronization();
+                self.save();
+                Ok(())
+            }
+            Event::Refused(why) => Err(PollerError::Refused(why)),
+            Event::Message(message) => self.handle_message(message),
+        }
+    }
+
+    fn handle_message(&mut self, message: ToPoller) -> Result<(), PollerError> {
+        let now_ms = self.now_ms();
+        match message {
+            ToPoller::Closing(_) | ToPoller::KeepAlive => {}
+            ToPoller::Cluster(cluster) if cluster == self.identity.cluster => {}
+            ToPoller::Cluster(cluster) => {
+                self.cluster.send_replace(cluster.clone());
+                self.identity.cluster = cluster;
+                self.directory.write_json(IDENTITY, &self.identity)?;
+            }
+            ToPoller::Time { sent_at_ms, cluster_ms } => self.synchronize(cluster_ms, sent_at_ms)?,
+            ToPoller::Shards(shards) => {
+                for (shard, agents) in shards {
+                    self.runner.set_shard(shard, &agents, now_ms);
+                    self.assignments.set_shard(shard, agents).map_err(self.checks_error())?;
+                }
+            }
+            ToPoller::Agents(agents) => {
+                for agent in agents {
+                    self.runner.set_agent(&agent, now_ms);
+                    self.assignments.set_agent(agent).map_err(self.checks_error())?;
+                }
+            }
+            ToPoller::Committed(number) => {
+                let Some(connection) = &mut self.connection else { return Ok(()) };
+                let forced =
+                    connection.delivery.commit(number, &mut self.buffer).map_err(self.buffer_error())?;
+                forced.into_iter().for_each(|module| self.runner.end_forced_run(module));
+                self.deliver()?;
+            }
+            ToPoller::Repeat(requests) => {
+                let declined = self.runner.repeat(ConnectionId::default(), requests);
+                if !declined.is_empty() {
+                    self.send(&FromPoller::Repeated(declined));
+                }
+            }
+            ToPoller::Request(number, payload) => self.start_request(number, payload),
+        }
+        Ok(())
+    }
+
+    fn synchronize(&mut self, cluster_ms: i64, asked_ms: i64) -> Result<(), PollerError> {
+        let is_first = !self.state.clock.is_synchronized();
+        if is_first {
+            // These results belong to the era that ends now.
+            self.flush()?;
+        }
+        let has_jumped = self.state.clock.synchronize(cluster_ms, (asked_ms, boottime_ms()));
+        if has_jumped {
+            tracing::info!("the time was wrong; following the cluster's");
+            // The slots of running probes are wrong too.
+            self.runner = new_runner(self.config);
+            self.schedule_all()?;
+        }
+        if is_first || has_jumped {
+            self.save();
+            self.deliver()?;
+        }
+        Ok(())
+    }
+
+    fn start_request(&mut self, number: u64, payload: Vec<u8>) {
+        let Some(connection) = self.connection.as_mut().filter(|one| one.requests.len() < MAX_REQUESTS)
+        else {
+            let refusal = Prober::refuse("the poller is running too many tests and walks; try again later");
+            return self.send(&FromPoller::Response(number, refusal));
+        };
+        let prober = self.runner.prober().clone();
+        connection.requests.spawn(async move {
+            FromPoller::Response(number, Box::pin(prober.respond(&payload, MAX_MESSAGE_BYTES - 64)).await)
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! The poller, which runs the checks of a remote site (docs/how-to/sites.md).
+//!
+//! It has no database, no part in Raft and no listening port. It gets its checks over one outgoing connection, and keeps them
+//! and their results on disk, so that it works on without the cluster, also after a restart.
+//!
+//! ```text
+//! link ── checks ──► assignments ──► runner ── results ──► buffer ──► delivery ──► link
+//! ```
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+mod assignments;
+mod buffer;
+mod clock;
+mod delivery;
+mod dial;
+mod directory;
+mod engine;
+mod identity;
+mod link;
+
+use directory::Directory;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use tokio_util::sync::CancellationToken;
+
+/// Startup configuration of a poller.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Consoles of the cluster, as `HOST:PORT`. The poller learns those of the other nodes.
+    pub servers: Vec<String>,
+    /// The file with the enrollment token; `-` = standard input. It is read only until the poller has enrolled.
+    pub token_file: Option<PathBuf>,
+    /// The name to propose when enrolling.
+    pub name: String,
+    /// The data directory.
+    pub data: PathBuf,
+    /// Maximum size of the buffered results, in bytes.
+    pub buffer_bytes: u64,
+    /// The socket of a plugin server; `None` = the poller runs no plugins.
+    pub plugin_socket: Option<PathBuf>,
+}
+
+/// The reason why a poller cannot run.
+#[derive(Debug, thiserror::Error)]
+pub enum PollerError {
+    /// A file or directory cannot be read or written.
+    #[error("cannot use {}: {why}; check its permissions and the free disk space", path.display())]
+    File {
+        /// Its path.
+        path: PathBuf,
+        /// What happened.
+        why: String,
+    },
+    /// Another process has locked the data directory.
+    #[error("another poller is using {}; give each its own directory with --data", .0.display())]
+    Locked(PathBuf),
+    /// There is neither an identity nor a token.
+    #[error(
+        "this poller is not enrolled; create a token with `elpis site token SITE`, and pass it with --enroll-token-file"
+    )]
+    NotEnrolled,
+    /// The token file has other content.
+    #[error("{} does not contain a site's token, which starts with elpis_site_; copy all of it", .0.display())]
+    InvalidToken(PathBuf),
+    /// The cluster has refused the token or the key.
+    #[error("the cluster has refused this poller: {0}")]
+    Refused(String),
+    /// A key cannot be created or used.
+    #[error("cannot set up the poller's keys: {0}")]
+    Crypto(String),
+}
+
+impl PollerError {
+    fn file<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> PollerError {
+        move |why| PollerError::File { path: path.to_owned(), why: why.to_string() }
+    }
+}
+
+/// Runs a poller until `stop` is cancelled.
+///
+/// # Errors
+/// If it cannot enroll, has been revoked, or cannot write its files. Its site's other pollers then take over.
+// Not an `async fn`, whose code would be generated in the calling crate, which is optimised less.
+#[inline(never)]
+pub fn run(
+    config: Config,
+    stop: CancellationToken,
+) -> Pin<Box<dyn Future<Output = Result<(), PollerError>> + Send>> {
+    Box::pin(async move {
+        let directory = Directory::open(&config.data)?;
+        let enrolled =
+            stop.run_until_cancelled(Box::pin(identity::load_or_enroll(&config, &directory))).await;
+        let Some(identity) = enrolled.transpose()? else { return Ok(()) };
+        let result = Box::pin(engine::run(&config, &directory, identity, &stop)).await;
+        if let Err(PollerError::Refused(_)) = &result {
+            // The checks contain the site's credentials.
+            directory.erase()?;
+        }
+        result
+    })
+}

@@ -1,0 +1,137 @@
+//! A site's network on loopback: a target for checks, the proxy that is its link to the cluster, and its pollers.
+
+use crate::support::dev::{DevCluster, program};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+
+/// Accepts connections until the test ends, and returns the port.
+fn serve(handle: impl Fn(TcpStream) + Send + Sync + 'static) -> u16 {
+    let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(handle));
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let handle = handle.clone();
+            std::thread::spawn(move || handle(stream));
+        }
+    });
+    port
+}
+
+/// A service that answers `OK`, or `NO` while it is broken.
+pub(super) struct Target {
+    port: u16,
+    is_broken: Arc<AtomicBool>,
+    answers: Arc<AtomicUsize>,
+}
+
+impl Target {
+    pub(super) fn start() -> Target {
+        let (is_broken, answers) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (broken, count) = (is_broken.clone(), answers.clone());
+        let port = serve(move |mut stream| {
+            if stream.write_all(if broken.load(SeqCst) { b"NO\n" } else { b"OK\n" }).is_ok() {
+                count.fetch_add(1, SeqCst);
+            }
+        });
+        Target { port, is_broken, answers }
+    }
+
+    pub(super) fn check(&self) -> String {
+        format!("tcp 127.0.0.1:{} expect OK", self.port)
+    }
+
+    /// Breaks or repairs the service, and waits until it has given this many answers since.
+    pub(super) fn answer(&self, dev: &DevCluster, is_ok: bool, count: usize) {
+        self.is_broken.store(!is_ok, SeqCst);
+        let before = self.answers.load(SeqCst);
+        dev.wait_until("the target is checked", super::TIMEOUT, || {
+            self.answers.load(SeqCst) >= before + count
+        });
+    }
+}
+
+/// An HTTP proxy. Its open tunnels, or `None` while the link is cut.
+pub(super) struct Link {
+    port: u16,
+    tunnels: Arc<Mutex<Option<Vec<TcpStream>>>>,
+}
+
+impl Link {
+    pub(super) fn start() -> Link {
+        let tunnels = Arc::new(Mutex::new(Some(Vec::new())));
+        let open = tunnels.clone();
+        let port = serve(move |client| drop(tunnel(client, &open)));
+        Link { port, tunnels }
+    }
+
+    pub(super) fn cut(&self) {
+        for stream in self.tunnels.lock().unwrap().take().into_iter().flatten() {
+            drop(stream.shutdown(Shutdown::Both));
+        }
+    }
+
+    pub(super) fn restore(&self) {
+        *self.tunnels.lock().unwrap() = Some(Vec::new());
+    }
+}
+
+fn tunnel(mut client: TcpStream, tunnels: &Mutex<Option<Vec<TcpStream>>>) -> std::io::Result<()> {
+    let head: Vec<String> =
+        BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let address = head.first().and_then(|line| line.strip_prefix("CONNECT ")?.split(' ').next());
+    let Some(address) = address.filter(|address| address.starts_with("127.")) else { return Ok(()) };
+    match tunnels.lock().unwrap().as_mut() {
+        Some(open) => open.push(client.try_clone()?),
+        None => return Ok(()),
+    }
+    let server = TcpStream::connect(address)?;
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+    let copy = |mut from: &TcpStream, mut to: &TcpStream| {
+        drop(std::io::copy(&mut from, &mut to));
+        drop(to.shutdown(Shutdown::Both));
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| copy(&client, &server));
+        copy(&server, &client);
+    });
+    Ok(())
+}
+
+/// A poller's process, which is killed when this is dropped.
+pub(super) struct Poller {
+    pub(super) data: PathBuf,
+    command: Command,
+    pub(super) process: Child,
+}
+
+impl Poller {
+    pub(super) fn start(dev: &DevCluster, link: &Link, token: &str, name: &str) -> Poller {
+        let (data, token_file) = (dev.dir().join(name), dev.dir().join(format!("{name}.token")));
+        std::fs::write(&token_file, format!("{token}\r\n")).unwrap();
+        let mut command = Command::new(program());
+        command.args(["poller", "--name", name, "--server", &dev.address("CONSOLE", "n1")]);
+        command.arg("--enroll-token-file").arg(token_file).arg("--data").arg(&data);
+        command.env_clear().env("HTTPS_PROXY", format!("http://127.0.0.1:{}", link.port));
+        Poller { data, process: command.spawn().unwrap(), command }
+    }
+
+    pub(super) fn kill(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.kill();
+        self.process = self.command.spawn().unwrap();
+    }
+}
+
+impl Drop for Poller {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
