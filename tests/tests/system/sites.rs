@@ -97,7 +97,7 @@ fn pollers_share_and_take_over_checks_and_are_confined_to_their_site() {
     std::fs::copy(second.data.join("checks"), other.data.join("checks")).unwrap();
     drop(second);
     other.restart();
-    target.answer(&dev, false, AGENT_COUNT);
+    target.serve(&dev, false, AGENT_COUNT);
     other_link.restore();
     let refusals = "SELECT COUNT(*) FROM taudit WHERE refused=1 AND operation='poller report' AND summary LIKE '%not those of its site%'";
     dev.wait_until("its results are refused", TIMEOUT, || dev.count(refusals) > 0);
@@ -124,14 +124,14 @@ fn lose_and_replay(dev: &DevCluster, during_replay: impl FnOnce()) {
     add_checks(dev, "branch", &target, AGENT_COUNT);
     let mut pollers = ["first", "second"].map(|name| Poller::start(dev, &link, &token, name));
     wait_for_runners(dev, "branch", &["first", "second"]);
-    target.answer(dev, true, AGENT_COUNT);
+    target.serve(dev, true, AGENT_COUNT);
     pollers.iter().for_each(|poller| wait_for_saved_checks(dev, poller));
     let began = dev.count("SELECT UNIX_TIMESTAMP()");
 
     link.cut();
-    target.answer(dev, false, 4 * AGENT_COUNT);
+    target.serve(dev, false, 4 * AGENT_COUNT);
     pollers[0].restart();
-    target.answer(dev, true, AGENT_COUNT);
+    target.serve(dev, true, AGENT_COUNT);
     wait_for_checks(dev, "branch", "the checks are unreachable", |checks| {
         checks.iter().all(|check| {
             check["status"] == "unknown" && check["remark"].as_str().unwrap().starts_with("Site unreachable")
@@ -154,7 +154,7 @@ fn lose_and_replay(dev: &DevCluster, during_replay: impl FnOnce()) {
     dev.wait_for_json("the buffers are empty", TIMEOUT, &["site", "show", "branch"], |site| {
         site["state"] == "connected"
     });
-    target.answer(dev, true, 2 * AGENT_COUNT);
+    target.serve(dev, true, 2 * AGENT_COUNT);
     let received = notifications();
     assert!(received.len() == 2 && received.iter().all(|text| text.contains("Site branch")), "{received:#?}");
 

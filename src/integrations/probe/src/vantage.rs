@@ -71,7 +71,7 @@ impl Vantage {
     pub async fn test(&self, request: ProbeRequest<'_>, limit: Duration) -> TestRun {
         match self {
             Vantage::Here(prober) => TestRun { poller: None, found: prober.test(request, limit).await },
-            Vantage::Site(site) => match ask(site, request, Work::Test, limit).await {
+            Vantage::Site(site) => match run_in_site(site, request, Work::Test, limit).await {
                 Ok((poller, found)) => TestRun { poller: Some(poller), found },
                 Err(why) => TestRun { poller: None, found: Err(why) },
             },
@@ -91,7 +91,7 @@ impl Vantage {
         match self {
             Vantage::Here(prober) => prober.walk_snmp(request, roots, limit).await.map_err(|why| why.text),
             Vantage::Site(site) => {
-                match ask::<SnmpWalk>(site, request, Work::Walk(roots.to_vec()), limit).await? {
+                match run_in_site::<SnmpWalk>(site, request, Work::Walk(roots.to_vec()), limit).await? {
                     (poller, Ok(walk)) if !walk.is_within_limits() => {
                         Err(format!("the response of the poller {poller} exceeds the limits of a walk"))
                     }
@@ -103,7 +103,7 @@ impl Vantage {
 }
 
 /// Returns the name of the poller that did the work, and its result.
-async fn ask<T: DeserializeOwned>(
+async fn run_in_site<T: DeserializeOwned>(
     site: &SiteClient,
     ProbeRequest { check, kind, target }: ProbeRequest<'_>,
     work: Work,

@@ -229,7 +229,7 @@ impl DataServerClient {
         }
     }
 
-    /// Announces the state of the poller for which this connection stands, ahead of all queued readings.
+    /// Announces the state of the poller that this connection represents, ahead of all queued readings.
     pub(crate) fn set_poller_state(&mut self, state: PollerState) {
         self.queue_control(&ToDataServer::Poller(state.clone()));
         self.poller = Some(state);

@@ -69,7 +69,7 @@ impl Connections {
         }
     }
 
-    /// Announces the state of the poller for which these connections stand. Call it before setting the routes, too.
+    /// Announces the state of the poller that these connections represent. Call it before setting the routes, too.
     pub fn set_poller_state(&mut self, state: PollerState) {
         if self.poller.as_ref() != Some(&state) {
             self.by_node.values_mut().for_each(|one| one.client.set_poller_state(state.clone()));

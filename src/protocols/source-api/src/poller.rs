@@ -1,7 +1,7 @@
 //! The protocol between a poller and the gateway in a node's console.
 //!
 //! A poller enrolls with a signed JSON request. It then keeps one HTTPS connection, which it upgrades to a stream of
-//! [frames](crate::FrameReader). It cannot ask for anything: the gateway sends what the poller's site needs.
+//! [frames](crate::FrameReader). It cannot request anything: the gateway sends what the poller's site needs.
 //!
 //! Pollers are updated independently of the cluster, so this is a released interface. Add optional JSON fields, and append
 //! variants under a new [`VERSION`].
@@ -23,7 +23,7 @@ pub const VERSION: u16 = 1;
 /// The type of source in a data server's log.
 pub const SOURCE: &str = "poller";
 
-/// The interval of a poller's heartbeats, each of which the gateway answers.
+/// The interval of a poller's heartbeats, to each of which the gateway responds.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection on which nothing arrives for this long has failed.
 pub const MAX_SILENCE: Duration = Duration::from_secs(6);
@@ -113,7 +113,7 @@ pub enum FromPoller {
     Response(u64, Vec<u8>),
 }
 
-/// A poller's sign of life.
+/// A poller's periodic status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The poller's boot clock in milliseconds, which [`ToPoller::Time`] returns.

@@ -60,7 +60,7 @@ pub enum ToDataServer<'a> {
     },
     /// Responses to [`ToSource::Repeat`] on the same connection. They are never redelivered. Added in version 3.
     Repeated(Vec<RepeatResult>),
-    /// The state of the poller for which this connection stands. It must precede the subscription. Sites exist only after
+    /// The state of the poller that this connection represents. It must precede the subscription. Sites exist only after
     /// an update has finished, so no data server of an earlier version receives this variant or the next two.
     Poller(PollerState),
     /// Asks for a poller of a site to process a request. The data server replies with [`ToSource::SiteResponse`].

@@ -123,7 +123,7 @@ impl UnknownDetector {
                 {
                     module.report_state.late_series = None;
                 }
-                if sites::is_concerned(pin, module) {
+                if sites::needs_review(pin, module) {
                     let full_module = module.to_module();
                     let coverage = coverage(cached.shard, pin, &full_module);
                     let subject = (&cached.agent, &full_module, &module.state);

@@ -85,9 +85,9 @@ impl Clock {
     }
 
     /// Applies a cluster time that was read between two values of the boot clock. Returns whether the clock has jumped.
-    pub(crate) fn synchronize(&mut self, cluster_ms: i64, (asked_ms, answered_ms): (i64, i64)) -> bool {
+    pub(crate) fn synchronize(&mut self, cluster_ms: i64, (sent_ms, received_ms): (i64, i64)) -> bool {
         // The least change that agrees with the response, so that a slow link does not disturb a good offset.
-        let offset_ms = self.boot_offset_ms.min(cluster_ms - asked_ms).max(cluster_ms - answered_ms);
+        let offset_ms = self.boot_offset_ms.min(cluster_ms - sent_ms).max(cluster_ms - received_ms);
         let error_ms = offset_ms - std::mem::replace(&mut self.boot_offset_ms, offset_ms);
         let has_jumped = error_ms.abs() > TOLERANCE_MS;
         if !std::mem::replace(&mut self.is_synchronized, true) {

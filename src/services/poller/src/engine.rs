@@ -397,13 +397,13 @@ impl<'a> Engine<'a> {
         Ok(())
     }
 
-    fn synchronize(&mut self, cluster_ms: i64, asked_ms: i64) -> Result<(), PollerError> {
+    fn synchronize(&mut self, cluster_ms: i64, sent_ms: i64) -> Result<(), PollerError> {
         let is_first = !self.state.clock.is_synchronized();
         if is_first {
             // These results belong to the era that ends now.
             self.flush()?;
         }
-        let has_jumped = self.state.clock.synchronize(cluster_ms, (asked_ms, boottime_ms()));
+        let has_jumped = self.state.clock.synchronize(cluster_ms, (sent_ms, boottime_ms()));
         if has_jumped {
             tracing::info!("the time was wrong; following the cluster's");
             // The slots of running probes are wrong too.

@@ -23,7 +23,7 @@ pub(crate) enum Event {
     Refused(String),
 }
 
-/// Reconnects until the poller is refused, or nobody receives the events.
+/// Reconnects until the poller is refused, or the engine has stopped.
 pub(crate) async fn maintain(
     mut dialer: Dialer,
     cluster: watch::Receiver<ClusterAccess>,

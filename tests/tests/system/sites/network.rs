@@ -21,35 +21,35 @@ fn serve(handle: impl Fn(TcpStream) + Send + Sync + 'static) -> u16 {
     port
 }
 
-/// A service that answers `OK`, or `NO` while it is broken.
+/// A service that responds `OK`, or `NO` while it is broken.
 pub(super) struct Target {
     port: u16,
     is_broken: Arc<AtomicBool>,
-    answers: Arc<AtomicUsize>,
+    responses: Arc<AtomicUsize>,
 }
 
 impl Target {
     pub(super) fn start() -> Target {
-        let (is_broken, answers) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (broken, count) = (is_broken.clone(), answers.clone());
+        let (is_broken, responses) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (broken, count) = (is_broken.clone(), responses.clone());
         let port = serve(move |mut stream| {
             if stream.write_all(if broken.load(SeqCst) { b"NO\n" } else { b"OK\n" }).is_ok() {
                 count.fetch_add(1, SeqCst);
             }
         });
-        Target { port, is_broken, answers }
+        Target { port, is_broken, responses }
     }
 
     pub(super) fn check(&self) -> String {
         format!("tcp 127.0.0.1:{} expect OK", self.port)
     }
 
-    /// Breaks or repairs the service, and waits until it has given this many answers since.
-    pub(super) fn answer(&self, dev: &DevCluster, is_ok: bool, count: usize) {
+    /// Breaks or repairs the service, and waits until it has sent this many responses since.
+    pub(super) fn serve(&self, dev: &DevCluster, is_ok: bool, count: usize) {
         self.is_broken.store(!is_ok, SeqCst);
-        let before = self.answers.load(SeqCst);
+        let before = self.responses.load(SeqCst);
         dev.wait_until("the target is checked", super::TIMEOUT, || {
-            self.answers.load(SeqCst) >= before + count
+            self.responses.load(SeqCst) >= before + count
         });
     }
 }

@@ -35,7 +35,7 @@ const MIN_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the database says about a connected poller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct SessionConfig {
     pub(super) site_pollers: usize,
     /// `None` until it has been read.
     pub(super) cluster: Option<ClusterAccess>,
@@ -45,7 +45,7 @@ pub(super) struct Standing {
 struct Connected {
     since: Instant,
     report: Arc<Mutex<PollerReport>>,
-    standing: watch::Sender<Standing>,
+    config: watch::Sender<SessionConfig>,
 }
 
 /// This node's sessions, by the ID of their poller.
@@ -90,7 +90,8 @@ async fn connect(State(app): State<Arc<App>>, mut request: Request) -> ApiResult
         ..PollerStatus::default()
     };
     let report = Arc::new(Mutex::new(PollerReport { id: poller.id, seen_at: 0, status }));
-    let (standing, changes) = watch::channel(Standing { site_pollers: poller.site_pollers, cluster: None });
+    let (config, changes) =
+        watch::channel(SessionConfig { site_pollers: poller.site_pollers, cluster: None });
     let sessions = app.state::<Sessions>();
     let mut by_poller = sessions.by_poller.lock();
     if by_poller.get(&poller.id).is_some_and(|earlier| earlier.since.elapsed() < MIN_CONNECTION_INTERVAL) {
@@ -99,7 +100,7 @@ async fn connect(State(app): State<Arc<App>>, mut request: Request) -> ApiResult
             "this poller has just connected; try again later",
         ));
     }
-    by_poller.insert(poller.id, Connected { since: Instant::now(), report: report.clone(), standing });
+    by_poller.insert(poller.id, Connected { since: Instant::now(), report: report.clone(), config });
     sessions.added.notify_one();
     let app = app.clone();
     tokio::spawn(async move {
@@ -118,7 +119,7 @@ impl Sessions {
     /// Forgets the sessions that have ended, and returns the reports of the others.
     fn reports(&self) -> Vec<PollerReport> {
         let mut by_poller = self.by_poller.lock();
-        by_poller.retain(|_, one| !one.standing.is_closed() || one.since.elapsed() < MIN_CONNECTION_INTERVAL);
+        by_poller.retain(|_, one| !one.config.is_closed() || one.since.elapsed() < MIN_CONNECTION_INTERVAL);
         by_poller.values().map(|one| one.report.lock().clone()).collect()
     }
 
@@ -129,10 +130,8 @@ impl Sessions {
             match (enrolled.get(id), by_poller.get(id)) {
                 (Some(site_pollers), Some(session)) => {
                     let site_pollers = usize::try_from(*site_pollers).unwrap_or(0);
-                    let next = Standing { site_pollers, cluster: Some(cluster.clone()) };
-                    session
-                        .standing
-                        .send_if_modified(|standing| std::mem::replace(standing, next) != *standing);
+                    let next = SessionConfig { site_pollers, cluster: Some(cluster.clone()) };
+                    session.config.send_if_modified(|config| std::mem::replace(config, next) != *config);
                 }
                 _ => drop(by_poller.remove(id)),
             }

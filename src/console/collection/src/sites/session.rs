@@ -1,7 +1,7 @@
 //! The connection of one poller. The gateway is a source in its name, and trusts nothing that it sends: only results of checks
 //! are passed on, and the data servers accept them only for the agents of its site.
 
-use super::gateway::Standing;
+use super::gateway::SessionConfig;
 use super::receipts::Receipts;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::pollers::EnrolledPoller;
@@ -52,8 +52,8 @@ const MAX_VERSION_CHARS: usize = 40;
 type Frame = (Vec<u8>, OwnedSemaphorePermit);
 /// A message, and its size.
 type Received = (FromPoller, usize);
-/// The report that the session updates, and the news about its poller.
-type Registration = (Arc<Mutex<PollerReport>>, watch::Receiver<Standing>);
+/// The report that the session updates, and its configuration.
+type Registration = (Arc<Mutex<PollerReport>>, watch::Receiver<SessionConfig>);
 
 /// The queue of messages to a poller.
 struct Outbox {
@@ -90,7 +90,7 @@ pub(super) async fn run(
     };
     if outbox.send(&ToPoller::Closing(why.clone())).is_ok() {
         drop(outbox);
-        // The reason is a courtesy, which a failed link cannot deliver.
+        // Best effort: a failed link cannot deliver the reason.
         let _ = timeout(HEARTBEAT_INTERVAL, writing).await;
     }
     why
@@ -111,15 +111,15 @@ async fn write(
 
 async fn read(reader: impl AsyncRead + Unpin, received: mpsc::Sender<Received>) -> Result<!, String> {
     let mut frames = FrameReader::new(reader).with_max_bytes(MAX_MESSAGE_BYTES).with_max_silence(MAX_SILENCE);
-    let mut paid_until = Instant::now();
+    let mut next_allowed = Instant::now();
     loop {
         let message =
             frames.next().await.map_err(|error| error.to_string())?.ok_or("it closed the connection")?;
         received.send((message, frames.last_len())).await.map_err(|error| error.to_string())?;
         let (bytes, now) = (frames.last_len().max(MIN_MESSAGE_BYTES) as u64, Instant::now());
-        paid_until = paid_until.max(now) + Duration::from_secs(bytes) / BYTES_PER_S;
-        if paid_until > now + BURST {
-            sleep_until(paid_until - BURST).await;
+        next_allowed = next_allowed.max(now) + Duration::from_secs(bytes) / BYTES_PER_S;
+        if next_allowed > now + BURST {
+            sleep_until(next_allowed - BURST).await;
         }
     }
 }
@@ -151,7 +151,7 @@ async fn serve(
     poller: EnrolledPoller,
     outbox: &Outbox,
     mut messages: mpsc::Receiver<Received>,
-    (report, mut standing): Registration,
+    (report, mut config): Registration,
 ) -> Result<!, String> {
     let introduction = timeout(HELLO_TIMEOUT, async { (messages.recv().await, messages.recv().await) });
     let (hello, heartbeat) = introduction.await.unwrap_or_default();
@@ -212,9 +212,9 @@ async fn serve(
                 let map = maps.borrow_and_update().clone();
                 session.set_map(&map);
             }
-            changed = standing.changed() => {
+            changed = config.changed() => {
                 changed.map_err(|_| "the poller has been revoked, or has connected again")?;
-                let Standing { site_pollers, cluster } = standing.borrow_and_update().clone();
+                let SessionConfig { site_pollers, cluster } = config.borrow_and_update().clone();
                 session.set_state(PollerState { site_pollers, ..session.state });
                 cluster.map_or(Ok(()), |cluster| outbox.send(&ToPoller::Cluster(cluster)))?;
             }

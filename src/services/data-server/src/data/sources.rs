@@ -84,7 +84,7 @@ pub(super) struct SourceSender {
     /// The number of readings in [retained](Receipt::retain) deliveries.
     retained_readings: Arc<AtomicUsize>,
     pub(super) source: Arc<str>,
-    /// Name of the node on which the source runs, or of the poller for which it stands.
+    /// Name of the node on which the source runs, or of the poller that it represents.
     pub(super) node: Arc<str>,
 }
 

@@ -11,7 +11,7 @@ const RETURN_TIMEOUT_S: i64 = 360;
 const NO_RESULT: &str = "no result has arrived since its site was unreachable; test the check";
 
 /// Returns whether [`review`] applies to a module. Its agent may have left a site that was lost.
-pub(super) fn is_concerned(pin: NodePin<'_>, module: &CachedModule) -> bool {
+pub(super) fn needs_review(pin: NodePin<'_>, module: &CachedModule) -> bool {
     site::is_unreachable(module.state.status, &module.state.last_error)
         || (!pin.site.is_empty() && is_probed(&module.settings))
 }
