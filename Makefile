@@ -1,4 +1,4 @@
-.PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent \
+.PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent poller-image \
   test-appliance test-boot test-iso test-faults test-identity test-mariadb test-mysql test-pandora test-agent test-other \
   test-build test-images test-containers same-image suites release-check release-status \
   bench bench-agent proof soak faults-db fuzz fuzz-api fuzz-sql sim mutants check-advisories
@@ -6,8 +6,9 @@ DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
 AGENT_DIST := target/agent/dist
-# The agent packages that the image and the Debian package contain, for the console to serve.
+# The agent and poller packages that the image and the Debian package contain, for the console to serve.
 AGENT_BUNDLE := target/agent/bundle
+POLLER_PACKAGE := $(AGENT_BUNDLE)/elpis-poller-amd64.deb
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 # Builds the production binary. All targets use the same features, because a different set would trigger a rebuild.
 PROGRAM := cargo build --release -p elpis --bin elpis --features systemd
@@ -56,7 +57,8 @@ help:
 	@echo "                   PINNED=1: require the Debian packages of iso/manifest and every agent package, as for a release"
 	@echo "                   VM=1: also write preinstalled virtual machines, elpis-VERSION.qcow2 and elpis-VERSION.ova"
 	@echo "make iso-test      build the image with faster compression: target/iso/elpis-test.iso"
-	@echo "make deb           build the Debian packages in target/deb: elpis, elpis-tentacle and elpis-agent"
+	@echo "make deb           build the Debian packages in target/deb: elpis, elpis-poller, elpis-tentacle and elpis-agent"
+	@echo "make poller-image  build the poller's container image, target/oci/elpis-poller-VERSION.tar (requires root; PINNED=1 as for iso)"
 	@echo "make agent         build the static agent and its .deb, .rpm and .tar.gz in target/agent/dist (ARCH=arm64; ARCH=windows for a .zip)"
 	@echo "make test-agent    install and purge the agent's packages, and have x86-64, arm64 and Windows (Wine) report to a cluster (requires root)"
 	@echo "make bench-agent   measure the agent's memory, CPU and size beside zabbix-agent2 and prometheus-node-exporter (3 min)"
@@ -98,6 +100,7 @@ ifeq ($(PINNED),1)
 endif
 	$(PROGRAM)
 	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
+	@iso/packages/poller/build target/release/elpis $(POLLER_PACKAGE)
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/build target/release/elpis target/iso/elpis-$(VERSION).iso release
 ifeq ($(VM),1)
 	@iso/virtual-machines target/release/elpis target/iso/elpis-$(VERSION).iso
@@ -108,9 +111,15 @@ iso-test: setup-image
 deb: setup-build
 	$(PROGRAM) -p elpis-tentacle-cli --bin elpis-tentacle
 	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
+	@iso/packages/poller/build target/release/elpis $(POLLER_PACKAGE)
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/packages/elpis/build target/release/elpis target/deb/elpis_$(VERSION)_amd64.deb
 	@iso/packages/tentacle/build target/release/elpis-tentacle target/deb/elpis-tentacle_$(VERSION)_amd64.deb
 	cp $(AGENT_BUNDLE)/elpis-agent-amd64.deb target/deb/elpis-agent_$(VERSION)_amd64.deb
+	cp $(POLLER_PACKAGE) target/deb/elpis-poller_$(VERSION)_amd64.deb
+poller-image: setup-image
+	$(PROGRAM)
+	@base=$$(iso/cached-base $(if $(filter 1,$(PINNED)),pinned,current)) && \
+	  iso/packages/poller/image target/release/elpis "$$base" target/oci/elpis-poller-$(VERSION).tar
 agent: setup-build
 	@iso/packages/agent/compile $(ARCH)
 ifeq ($(ARCH),windows)

@@ -6,7 +6,7 @@ use crate::support::dev;
 use crate::support::root;
 use debian::{base_archive, run, run_checked};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// An isolated Debian root file system with its own network.
@@ -146,4 +146,63 @@ fn only_a_running_cluster_before_the_previous_release_refuses_the_package() {
     for (from, nodes) in [("0.4.0", 3), ("0.3.0", 1), ("0.3.0", 0)] {
         assert!(upgrade(from, nodes).0, "{nodes} nodes with {from}");
     }
+}
+
+/// Runs a script of `iso/packages/poller` twice, and asserts that both runs write the same file. It gets a small
+/// stand-in for the program, because compressing the test build is slow.
+fn build_poller(script: &str, inputs: &[PathBuf], output: &Path) {
+    let (program, notices) =
+        (output.with_file_name("program"), b"\nLICENCES OF THE BROWSER LIBRARIES IN ELPIS\n");
+    std::fs::write(&program, [std::fs::read("/bin/echo").unwrap(), notices.to_vec()].concat()).unwrap();
+    let build = || {
+        let script = root().join("iso/packages/poller").join(script);
+        run_checked(Command::new(script).arg(&program).args(inputs).arg(output));
+        std::fs::read(output).unwrap()
+    };
+    let (first, second) = (build(), build());
+    assert!(first == second, "{} must be reproducible", output.display());
+}
+
+#[test]
+fn poller_image_is_reproducible() {
+    let folder = tempfile::tempdir().unwrap();
+    build_poller("image", &[base_archive()], &folder.path().join("poller.tar"));
+}
+
+#[test]
+fn poller_package_is_sandboxed_and_starts_with_its_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    build_poller("build", &[], &path("poller.deb"));
+    run_checked(Command::new("dpkg-deb").arg("--extract").args([path("poller.deb"), path("root")]));
+    for unit in ["elpis-poller.service", "elpis-poller-plugin@x.service"] {
+        run_checked(
+            Command::new("systemd-analyze")
+                .args(["security", "--offline=true", "--threshold=14", unit])
+                .env("SYSTEMD_UNIT_PATH", path("root/usr/lib/systemd/system:")),
+        );
+    }
+
+    let start = |settings: &str| {
+        let script = format!(
+            "set -a; . root/usr/share/elpis-poller/poller.conf; STATE_DIRECTORY=.; {settings}
+            exec root/usr/lib/elpis-poller/start"
+        );
+        let output = Command::new("sh").args(["-c", &script]).current_dir(folder.path()).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+    };
+    // The unit does not restart after status 2.
+    assert_eq!([start("").0, start("SERVERS=a PLUGINS=maybe").0], [2, 2]);
+    assert_eq!(start("SERVERS=a").1, "poller --data . --server a --trap-listen 0.0.0.0:162\n");
+    std::fs::write(path("token"), "secret").unwrap();
+    let (_, arguments) =
+        start("SERVERS='a [::1]:1' TENTACLE_LISTEN=127.0.0.1:1 PLUGINS=yes OPTIONS='--name b'");
+    for option in
+        ["--server [::1]:1", "--tentacle-listen", "--plugin-socket", "--enroll-token-file - --name b"]
+    {
+        assert!(arguments.contains(option), "{option} in {arguments}");
+    }
+    assert!(!path("token").exists());
+    // The real program knows all of these options.
+    run_checked(Command::new(dev::program()).args(arguments.split_whitespace()).arg("--help"));
 }
