@@ -13,6 +13,7 @@ mod token_pages;
 
 pub(crate) use agent_api::servers;
 pub use identity_pages::identity_line;
+pub(crate) use installer::poller_command;
 pub(crate) use service::{default_server, is_overdue, parse_server};
 
 use elpis_access::Permission::{EnrollAgents, ManageSecurity, View, ViewSystem};

@@ -13,9 +13,10 @@ use elpis_api::common::{Changes, Deleted, PageQuery};
 use elpis_api::sites::{Site, SiteToken};
 use elpis_console_core::config::Section;
 use elpis_console_core::feature::{Feature, page};
-use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, op, operations, path};
+use elpis_console_core::http::operation::{Cli, Field, NO_PARAMS, body, op, operations, path};
 use elpis_console_core::http::routing::{get, post};
 use elpis_console_core::resource::{self as generic, api as generic_api};
+use elpis_monitor::setting::FieldType;
 use resource::Sites;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -40,21 +41,27 @@ pub(super) static FEATURE: Feature = Feature {
 };
 
 const NAME: Field = path("name", "Name of the site");
+const SERVER: Field = body(
+    "server",
+    FieldType::Text,
+    "Host and optional port at which pollers reach the console. Defaults to the virtual IP or this node",
+);
 
 operations! {
     LIST = op!("site list", GET "/api/v1/sites", View, generic_api::list::<Sites>, NO_PARAMS, "List the sites with their status")
         .query::<PageQuery>().response::<Vec<Site>>();
     SHOW = op!("site show", GET "/api/v1/sites/{name}", View, generic_api::show::<Sites>, || vec![NAME], "Show a site and its pollers")
         .response::<Site>();
-    ADD = op!("site add", POST "/api/v1/sites", ManageCluster, api::add, || generic_api::add_fields::<Sites>(NAME, &[]),
-        "Add a site, and return the command that starts a poller for it")
+    ADD = op!("site add", POST "/api/v1/sites", ManageCluster, api::add,
+        || [generic_api::add_fields::<Sites>(NAME, &[]), vec![SERVER]].concat(),
+        "Add a site, and return the command that installs a poller for it")
         .response::<SiteToken>();
     SET = op!("site set", PATCH "/api/v1/sites/{name}", ManageCluster, generic_api::set::<Sites>, || generic_api::set_fields::<Sites>(NAME),
         "Change the settings of a site")
         .response::<Changes>()
         .cli(Cli::CHANGES);
-    TOKEN = op!("site token", POST "/api/v1/sites/{name}/token", ManageCluster, api::create_token, || vec![NAME],
-        "Replace a site's token, and return the command that starts a poller with it")
+    TOKEN = op!("site token", POST "/api/v1/sites/{name}/token", ManageCluster, api::create_token, || vec![NAME, SERVER],
+        "Replace a site's token, and return the command that installs a poller with it")
         .response::<SiteToken>();
     REVOKE = op!("site revoke", POST "/api/v1/sites/{name}/pollers/{poller}/revoke", ManageCluster, api::revoke,
         || vec![NAME, path("poller", "Name of the poller")], "Revoke a poller, and its site's token")

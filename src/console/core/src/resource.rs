@@ -23,6 +23,7 @@ use crate::ui::form::FormState;
 use crate::ui::format::singular_of;
 use crate::ui::layout::View;
 use crate::ui::list::Column;
+use axum::response::Response;
 use bytes::Bytes;
 use elpis_i18n::{html, tr};
 use elpis_monitor::setting::compat::current_name;
@@ -154,6 +155,11 @@ pub trait Resource: Sized + 'static {
         _input: &FormState,
     ) -> impl Future<Output = Result<CommandResult<()>, ApiError>> + Send {
         save::<Self>(&view.caller, request)
+    }
+
+    /// Returns the page that follows the form for a new object, given its key; `None` = the usual redirect.
+    fn page_after_adding(_: &View, _: &str) -> impl Future<Output = Option<Response>> + Send {
+        async { None }
     }
 
     /// Describes what deleting an object causes, or why it cannot be deleted.

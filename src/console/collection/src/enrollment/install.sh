@@ -1,7 +1,8 @@
 #!/bin/sh
-# Installs, enrolls and starts the Elpis agent. Arguments, such as --name NAME, are passed to `elpis-agent setup`.
+# Installs, enrolls and starts the Elpis agent or poller. Arguments, such as --name NAME, are passed to `elpis-agent setup`.
 set -eu
 
+product='@PRODUCT@'
 server='@SERVER@'
 pin='@PIN@'
 token='@TOKEN@'
@@ -10,7 +11,7 @@ available='@PACKAGES@'
 beside='@BESIDE@'
 
 fail() {
-  echo "elpis-agent: $1" >&2
+  echo "$product: $1" >&2
   exit 1
 }
 
@@ -35,12 +36,12 @@ choose_package() {
   package=elpis-agent-$arch.$format
 }
 
-# Succeeds if the installed agent is newer than the downloaded package.
+# Succeeds if the installed version is newer than the downloaded package.
 has_newer_version() {
   case $format in
     deb)
-      dpkg-query -W -f '${Status}' elpis-agent 2>/dev/null | grep -q ' installed$' &&
-        dpkg --compare-versions "$(dpkg-query -W -f '${Version}' elpis-agent)" gt "$(dpkg-deb -f "$work/$package" Version)"
+      dpkg-query -W -f '${Status}' "$product" 2>/dev/null | grep -q ' installed$' &&
+        dpkg --compare-versions "$(dpkg-query -W -f '${Version}' "$product")" gt "$(dpkg-deb -f "$work/$package" Version)"
       ;;
     rpm) LC_ALL=C rpm -U --test --replacepkgs "$work/$package" 2>&1 | grep -q 'which is newer than' ;;
     *) false ;;
@@ -51,11 +52,11 @@ install_package() {
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   # With -k and --pinnedpubkey, curl accepts the pinned key and no other.
-  curl -fsSk --noproxy '*' --connect-timeout 20 --max-time 900 --pinnedpubkey "$pin" --connect-to "::$server" \
+  curl -fsSk --noproxy "$unproxied" --connect-timeout 20 --max-time 900 --pinnedpubkey "$pin" --connect-to "::$server" \
     -o "$work/$package" "https://@SERVER_NAME@/agent/packages/$package" ||
     fail "cannot download $package from $server; check the connection, and run the command again"
   if has_newer_version; then
-    echo "The installed agent is newer than the package on $server, so it is kept."
+    echo "The installed ${product#elpis-} is newer than the package on $server, so it is kept."
     return
   fi
   case $format in
@@ -63,6 +64,27 @@ install_package() {
     rpm) rpm -U --replacepkgs "$work/$package" ;;
     *) tar -C "$work" --strip-components=1 -xzf "$work/$package" && sh "$work/install" ;;
   esac || fail "cannot install $package; fix the error above, and run the command again"
+}
+
+# Installs the package if the node has it. Otherwise the command that is named by the argument must exist.
+provide_package() {
+  case " $available " in
+    *" $package "*) install_package ;;
+    *)
+      command -v "$1" >/dev/null ||
+        fail "$server does not have $package; install the ${product#elpis-} manually, and run the command again"
+      echo "$server does not have $package, so the installed version is kept."
+      ;;
+  esac
+}
+
+install_poller() {
+  [ $# = 0 ] || fail "this command takes no arguments; the settings are in /etc/elpis-poller/poller.conf"
+  [ "$(uname -m)" = x86_64 ] || fail "there is no poller for $(uname -m); use an x86-64 machine"
+  [ -e /etc/debian_version ] || fail "the package is for Debian; use the container image on this machine"
+  format=deb package=elpis-poller-amd64.deb unproxied=''
+  provide_package elpis-poller-setup
+  printf '%s\n' "$token" | elpis-poller-setup "$server"
 }
 
 # Succeeds if an argument decides on the takeover. None of these existed before 0.4.0, and `setup` refuses them with $beside.
@@ -79,15 +101,13 @@ main() {
   [ "$(uname -s)" = Linux ] || fail "this command is for Linux"
   [ "$(id -u)" = 0 ] || fail "the installation needs root; end the command with: | sudo sh"
   PATH=$PATH:/usr/sbin:/usr/bin:/sbin:/bin
+  if [ "$product" = elpis-poller ]; then
+    install_poller "$@"
+    return
+  fi
+  unproxied='*'
   choose_package
-  case " $available " in
-    *" $package "*) install_package ;;
-    *)
-      command -v elpis-agent >/dev/null ||
-        fail "$server does not have $package; install the agent manually, and run the command again"
-      echo "$server does not have $package, so the installed version is kept."
-      ;;
-  esac
+  provide_package elpis-agent
   if elpis-agent help setup >/dev/null 2>&1; then
     [ -z "$beside" ] || has_takeover_option "$@" || set -- "$beside" "$@"
     printf '%s\n' "$token" | elpis-agent setup --server "$server" --pin "$pin" --token-file - "$@"

@@ -1,4 +1,4 @@
-//! The agent's packages that this node serves, and their hashes.
+//! The agent's and the poller's packages that this node serves, and their hashes.
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "/agent/packages/";
 pub(super) const WINDOWS_PACKAGE: &str = "elpis-agent-windows-amd64.zip";
+pub(super) const POLLER_PACKAGE: &str = "elpis-poller-amd64.deb";
+/// The agent's packages.
 const PACKAGES: [&str; 7] = [
     "elpis-agent-amd64.deb",
     "elpis-agent-amd64.rpm",
@@ -48,7 +50,11 @@ async fn describe(app: &App, name: &'static str) -> io::Result<AgentPackage> {
     Ok(package)
 }
 
-/// Returns the packages that this node has, and the names of those that it lacks or cannot read.
+pub(super) async fn has_poller(app: &App) -> bool {
+    tokio::fs::File::open(app.config.agent_packages.join(POLLER_PACKAGE)).await.is_ok()
+}
+
+/// Returns the agent's packages that this node has, and the names of those that it lacks or cannot read.
 pub(super) async fn list(app: &App) -> (Vec<AgentPackage>, Vec<String>) {
     let (mut available, mut missing) = (Vec::new(), Vec::new());
     for name in PACKAGES {
@@ -84,10 +90,11 @@ pub(super) async fn download(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
-    let Some(name) = PACKAGES.into_iter().find(|package| *package == name) else {
+    let packages = Vec::from_iter(PACKAGES.into_iter().chain([POLLER_PACKAGE]));
+    let Some(name) = packages.iter().find(|package| **package == name) else {
         return Err(ApiError::not_found(format!(
             "there is no such package; use one of {}",
-            PACKAGES.join(", ")
+            packages.join(", ")
         )));
     };
     let unreadable = |error| ApiError::not_found(format!("this node cannot serve {name}: {error}"));

@@ -1,7 +1,7 @@
 //! API handlers for sites, and the creation of their tokens.
 
 use super::gateway::hex_pin;
-use crate::enrollment::{default_server, parse_server};
+use crate::enrollment::{default_server, parse_server, poller_command};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -15,42 +15,53 @@ use elpis_console_core::http::json::{ApiResult, command_changes, json_response, 
 use elpis_source_api::poller::Token;
 use elpis_store::sites::{IssueSiteToken, RevokePoller, SaveSite, SiteOrigin};
 use elpis_store::{SaveMode, Secret};
+use serde::Deserialize;
 
-const DATA_DIRECTORY: &str = "/var/lib/elpis-poller";
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct TokenRequest {
+    server: String,
+}
 
-/// Generates a token for this cluster, without storing it.
-async fn generate(caller: &Caller) -> Result<(Token, String), ApiError> {
+/// A token that is not stored yet.
+struct NewToken {
+    token: Token,
+    server: String,
+    command: String,
+}
+
+/// Generates a token for this cluster. `server` is the address at which pollers reach it; empty = the default.
+async fn generate(caller: &Caller, server: &str) -> Result<NewToken, ApiError> {
     let app = caller.app();
+    let server = match server.trim() {
+        // Without a known address, the user fills it in.
+        "" => parse_server(&default_server(app)).unwrap_or_else(|_| "HOST:443".to_owned()),
+        server => parse_server(server)?,
+    };
     let (authority, _) = agent_authorities(app).await?;
     install_endpoint_certificate(app, &authority).await?;
     let secret = secrets::random_hex().map_err(|error| ApiError::internal(error.to_string()))?;
-    // Without a known address, the user fills it in.
-    let server = parse_server(&default_server(app)).unwrap_or_else(|_| "HOST:443".to_owned());
-    Ok((Token { secret, pin: hex_pin(&authority)? }, server))
+    let token = Token { secret, pin: hex_pin(&authority)? };
+    let command = poller_command(&server, &authority.pin, &token.expose());
+    Ok(NewToken { token, server, command })
 }
 
-async fn store(
-    caller: &Caller,
-    site: String,
-    (token, server): (Token, String),
-) -> Result<SiteToken, ApiError> {
+async fn store(caller: &Caller, site: String, new: NewToken) -> Result<SiteToken, ApiError> {
+    let NewToken { token, server, command } = new;
     let (name, expires_at) =
         caller.execute(&IssueSiteToken { site, secret: Secret::new(token.secret.clone()) }).await?.output;
-    let token = token.expose();
-    let command = format!(
-        "echo {token} | elpis poller --server '{server}' --enroll-token-file - --data {DATA_DIRECTORY}"
-    );
-    Ok(SiteToken { name, token, expires_at, server, command, notice: String::new() })
+    Ok(SiteToken { name, token: token.expose(), expires_at, server, command, notice: String::new() })
 }
 
 /// Replaces a site's token.
-pub(super) async fn issue_token(caller: &Caller, site: String) -> Result<SiteToken, ApiError> {
-    store(caller, site, generate(caller).await?).await
+pub(super) async fn issue_token(caller: &Caller, site: String, server: &str) -> Result<SiteToken, ApiError> {
+    store(caller, site, generate(caller, server).await?).await
 }
 
 pub(super) async fn add(caller: Caller, body: Bytes) -> ApiResult {
     let mut values = parse_settings(&parse_body(&body)?)?;
-    let (name, token) = (values.remove("name").unwrap_or_default(), generate(&caller).await?);
+    let name = values.remove("name").unwrap_or_default();
+    let token = generate(&caller, &values.remove("server").unwrap_or_default()).await?;
     let command = SaveSite { name: name.clone(), values, mode: SaveMode::Add, origin: SiteOrigin::Operator };
     let added = caller.execute(&command).await?;
     let group = added.affected.iter().find(|change| change.kind == "group");
@@ -59,8 +70,9 @@ pub(super) async fn add(caller: Caller, body: Bytes) -> ApiResult {
     Ok((StatusCode::CREATED, Json(token)).into_response())
 }
 
-pub(super) async fn create_token(caller: Caller, Path(name): Path<String>) -> ApiResult {
-    Ok(json_response(&issue_token(&caller, name).await?))
+pub(super) async fn create_token(caller: Caller, Path(name): Path<String>, body: Bytes) -> ApiResult {
+    let request: TokenRequest = if body.is_empty() { TokenRequest::default() } else { parse_body(&body)? };
+    Ok(json_response(&issue_token(&caller, name, &request.server).await?))
 }
 
 pub(super) async fn revoke(caller: Caller, Path((site, poller)): Path<(String, String)>) -> ApiResult {

@@ -2,17 +2,20 @@
 
 use super::api::issue_token;
 use super::resource::{Sites, site_path, state_badge};
+use crate::enrollment::parse_server;
 use axum::extract::Path;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use elpis_api::sites::SitePoller;
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::auth::sign_in::EmptyForm;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::resource::{Resource, find};
+use elpis_console_core::ui::form::FormState;
 use elpis_console_core::ui::format::with_code;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::{ErrorPage, flash, url_encode};
 use elpis_i18n::{html, localize_quoting, tr};
+use elpis_monitor::SettingValues;
 use elpis_monitor::format::format_size;
 use elpis_reports::labels::group_label;
 use elpis_store::sites::RevokePoller;
@@ -74,23 +77,53 @@ pub(super) async fn show(view: View, Path(name): Path<String>) -> Result<Respons
     Ok(view.render(&tr!("Site {}", site.name), &LiveUpdate::Refresh(Sites::DESCRIPTION.refresh_s), &body))
 }
 
+/// Renders the command, if there is one, and the form that replaces it with one for another address.
+fn render_command(view: &View, name: &str, command: Option<&str>, form: &FormState) -> Response {
+    let title = tr!("Add a poller to {name}");
+    let body = html! { form.panel.sheet method="post" action={(site_path(name)) "/token"} {
+        header { h1 { (title) } }
+        div.pad {
+            (view.csrf())
+            @if let Some(command) = command {
+                p { "Run this command on a Debian machine in the site. With two pollers, each takes over from the other." }
+                p { code.command #install-command { (command) } }
+                p { "The command is secret, works for 24 hours, and is shown only now. It replaces the site's previous one." }
+            }
+            (form.with_summary(&html! {
+                (form.field("server", tr("Cluster address")).hint(tr("The host name or IP address at which the machines reach this console, optionally with :PORT.")).required().text())
+            }))
+            div.tools {
+                a.button.main href=(page_path(name)) { "Back to the site" }
+                button.button disabled[!view.writable] { "Replace command" }
+            }
+        }
+    } };
+    view.render(&title, &LiveUpdate::Refresh(0), &body)
+}
+
+/// Replaces a site's token, and returns the page with its command.
+pub(super) async fn command_page(view: &View, site: &str, server: &str) -> Result<Response, ApiError> {
+    let token = issue_token(&view.caller, site.to_owned(), server).await?;
+    let mut form = FormState::default();
+    form.set("server", token.server.as_str());
+    Ok(render_command(view, &token.name, Some(token.command.as_str()), &form))
+}
+
 pub(super) async fn create_token(
     view: View,
     Path(name): Path<String>,
-    _: CsrfForm<EmptyForm>,
+    CsrfForm(input): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let token = issue_token(&view.caller, name).await?;
-    let title = tr!("Add a poller to {}", token.name);
-    let body = html! { section.panel.sheet {
-        header { h1 { (title) } }
-        div.pad {
-            p { "Run this command on a machine in the site. With two pollers, each takes over from the other." }
-            p { code.command #install-command { (token.command) } }
-            p { "The command is secret, works for 24 hours, and is shown only now. It replaces the site's previous one." }
-            div.tools { a.button.main href=(page_path(&token.name)) { "Back to the site" } }
-        }
-    } };
-    Ok(view.render(&title, &LiveUpdate::Refresh(0), &body))
+    let form = FormState::new(input);
+    let server = form.get("server").trim().to_owned();
+    if !server.is_empty()
+        && let Err(error) = parse_server(&server)
+    {
+        return Ok(
+            (error.status, render_command(&view, &name, None, &form.with_errors(&error))).into_response()
+        );
+    }
+    Ok(command_page(&view, &name, &server).await?)
 }
 
 pub(super) async fn confirm_revocation(

@@ -1,6 +1,7 @@
 //! Sites as a resource.
 
 use super::{ADD, DELETE, LIST, SET};
+use axum::response::Response;
 use elpis_api::sites as api;
 use elpis_console_core::app::App;
 use elpis_console_core::config::Plan;
@@ -150,5 +151,11 @@ impl Resource for Sites {
 
     fn delete_command(key: String) -> AnyCommand {
         DeleteSite(key).into()
+    }
+
+    /// After a failure, the site's page has a button to try again.
+    async fn page_after_adding(view: &View, name: &str) -> Option<Response> {
+        let page = Box::pin(super::pages::command_page(view, name.trim(), "")).await;
+        page.inspect_err(|error| tracing::warn!(why = error.message, "cannot create a new site's token")).ok()
     }
 }

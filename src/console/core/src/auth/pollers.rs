@@ -9,7 +9,9 @@ use crate::http::operation::Operation;
 use axum::http::StatusCode;
 use elpis_access::Permission::ManageCluster;
 use elpis_monitor::site::qualify;
+use elpis_store::Secret;
 use elpis_store::sites::EnrollPoller;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 static ENROLL: Operation = Operation::without_api("poller enroll", ManageCluster);
@@ -48,18 +50,21 @@ impl EnrolledPoller {
     }
 }
 
+/// Returns the name of the site that has a token with this secret. Unknown secrets are rate-limited per address.
+pub async fn site_of_token(app: &App, secret: &Secret, address: Option<IpAddr>) -> Result<String, ApiError> {
+    let lookup = async { Ok(app.db.store()?.site_of_token(secret, app.now()).await?) };
+    limit_failures(app, address, lookup).await?.ok_or_else(|| {
+        refused("its token has expired or been replaced; create one with `elpis site token SITE`")
+    })
+}
+
 /// Enrolls the poller that sent `request`. Returns the name of its site, and its own.
 pub async fn enroll(
     app: &Arc<App>,
     request: &SignedRequest,
     command: &EnrollPoller,
 ) -> Result<(String, String), ApiError> {
-    let lookup = async { Ok(app.db.store()?.site_of_token(&command.secret, app.now()).await?) };
-    let Some(site) = limit_failures(app, request.address, lookup).await? else {
-        return Err(refused(
-            "its token has expired or been replaced; create one with `elpis site token SITE`",
-        ));
-    };
+    let site = site_of_token(app, &command.secret, request.address).await?;
     let caller = signer(app, format!("token of site {site}"), request, &ENROLL);
     caller.execute(command).await?.output.map_err(refused)
 }

@@ -191,7 +191,9 @@ pub(super) async fn submit_new<R: Resource>(
     // Only beside the list can the user see which object a name would replace.
     let mode = if is_below_list { R::OPERATIONS.add_mode() } else { SaveMode::Add };
     let (status, mut form) = match save::<R>(&view, input.get(name_key), mode, &input).await {
-        Ok(redirect) => return Ok(redirect),
+        Ok(redirect) => {
+            return Ok(R::page_after_adding(&view, input.get(name_key)).await.unwrap_or(redirect));
+        }
         Err(refused) => refused,
     };
     form.set(name_key, input.get(name_key));

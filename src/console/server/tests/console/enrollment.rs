@@ -328,8 +328,8 @@ async fn a_node_has_the_endpoint_certificate_before_the_first_token() {
 }
 
 /// Runs the install command with the real curl, but with a `sudo` that only prints the script.
-async fn download_script(command: &str) -> String {
-    let script = format!("sudo() {{ cat; }}; {command}");
+pub(crate) async fn download_script(command: &str) -> String {
+    let script = format!("export no_proxy='*'; sudo() {{ cat; }}; {command}");
     let output = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }

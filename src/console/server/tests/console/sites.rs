@@ -1,6 +1,7 @@
 //! Tests of sites: their settings, who may assign them, and which agents are in them. The system tests run pollers.
 
 use crate::downtimes::{call, input_value, ok};
+use crate::enrollment::download_script;
 use crate::roles::{Client, PASSWORD, add_user, expect};
 use crate::support::node::World;
 use crate::support::web::WebClient;
@@ -104,10 +105,40 @@ async fn the_page_shows_a_token_once_and_revokes_a_poller_with_it() {
     let page = web.get("/sites/branch-1/pollers").await.text;
     assert!(page.contains("not connected") && page.contains("192.0.2.7"), "{page}");
     let form = format!("csrf={}", input_value(&page, "csrf"));
-    assert!(web.post("/sites/branch-1/token", &form).await.text.contains("echo elpis_site_"));
+    assert!(web.post("/sites/branch-1/token", &form).await.text.contains("Bearer elpis_site_"));
     let tokens = async || world.db.rows("SELECT CAST(LENGTH(token_hash) AS CHAR) FROM tsite").await.unwrap();
     assert_eq!(tokens().await, ["64"]);
     web.post("/sites/branch-1/pollers/edge/revoke", &form).await;
     assert_eq!(tokens().await, ["0"]);
     assert_eq!(ok(&world, "GET", "sites/branch-1", Value::Null).await["state"], "waiting");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn adding_a_site_shows_a_command_that_gets_the_poller_from_the_pinned_server() {
+    let world = World::start().await;
+    let mut web = WebClient::signed_in(&world).await;
+    let csrf = format!("csrf={}", input_value(&web.get("/sites/new").await.text, "csrf"));
+    let page = web.post("/sites/new", &format!("{csrf}&name=a")).await.text;
+    assert!(page.contains("Add a poller to a") && page.contains("Bearer elpis_site_"), "{page}");
+    let page = web.post("/sites/a/token", &format!("{csrf}&server=elpis.example.org")).await.text;
+    assert!(page.contains("::elpis.example.org:443"), "{page}");
+    let refused = web.post("/sites/a/token", &format!("{csrf}&server=a%27b")).await;
+    assert!(refused.status == 400 && !refused.text.contains("Bearer"), "{}", refused.text);
+    expect(call(&world, "POST", "sites", json!({ "name": "b", "server": "a'b" })).await, 400, "host name");
+
+    let added = ok(&world, "POST", "sites", json!({ "name": "b", "server": world.listen.to_string() })).await;
+    let (command, token) = (added["command"].as_str().unwrap(), added["token"].as_str().unwrap());
+    let script = download_script(command).await;
+    assert!(script.contains(&format!("product='elpis-poller'\nserver='{}'\n", world.listen)), "{script}");
+    assert!(script.contains(&format!("token='{token}'\navailable=''\n")), "{script}");
+    std::fs::create_dir_all(world.dir.path().join("packages")).unwrap();
+    std::fs::write(world.dir.path().join("packages/elpis-poller-amd64.deb"), "a package").unwrap();
+    assert!(download_script(command).await.contains("\navailable='elpis-poller-amd64.deb'\n"));
+    assert_eq!(web.get("/agent/packages/elpis-poller-amd64.deb").await.text, "a package");
+
+    let pin = command.split(' ').find(|word| word.starts_with("sha256//")).unwrap();
+    let wrong_pin = command.replace(pin, &format!("sha256//{}=", "A".repeat(43)));
+    assert!(download_script(&wrong_pin).await.starts_with("curl: (90)"));
+    ok(&world, "POST", "sites/b/token", Value::Null).await;
+    assert!(download_script(command).await.starts_with("echo 'elpis-poller: its token has expired"));
 }
