@@ -13,6 +13,7 @@ mod hardening;
 mod hardware;
 mod management;
 mod network;
+mod poller_install;
 mod release_image;
 mod release_scripts;
 mod rolling_update;
