@@ -44,7 +44,7 @@ impl CandidateHost for MockMachine {
 
 /// Returns a multicast address with a port that is unique to this test.
 fn group() -> SocketAddrV4 {
-    let free = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let free = elpis_test_devices::free_port();
     SocketAddrV4::new(Ipv4Addr::new(239, 255, 79, 46), free)
 }
 
@@ -192,7 +192,7 @@ async fn rejects_machine_that_is_in_use() {
     let own = member.config.raft.advertise.clone();
     let error = accept(&member, &own, &words).await;
     assert!(error.contains("this node itself"), "{error}");
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let free = elpis_test_devices::free_address().to_string();
     let error = accept(&member, &free, &words).await;
     assert!(error.contains("cannot reach"), "{error}");
 

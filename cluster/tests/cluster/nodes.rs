@@ -2,12 +2,12 @@
 
 use elpis_cluster::profile::Profile;
 use elpis_cluster::raft_node::Config;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 
 /// Returns an address whose port was free a moment ago.
 pub(crate) fn free_port() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    elpis_test_devices::free_address()
 }
 
 /// Returns the configuration of a node with this name, and its own data directory and port.

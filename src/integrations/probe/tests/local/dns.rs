@@ -35,7 +35,7 @@ impl Dnsmasq {
         let mut log = String::new();
         // Another process may take the port before dnsmasq binds it.
         for _ in 0..5 {
-            let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+            let address = elpis_test_devices::free_address();
             let arch = std::env::consts::ARCH;
             let child = Command::new(format!("{TOOLS}/usr/sbin/dnsmasq"))
                 .env(

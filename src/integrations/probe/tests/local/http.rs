@@ -184,7 +184,7 @@ async fn timeout_names_its_phase() {
 
 #[tokio::test]
 async fn classifies_broken_servers() {
-    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let closed = elpis_test_devices::free_address();
     assert_starts(&run(&format!("http http://{closed}/"), &[]).await, "down: connect: cannot connect to");
     assert_starts(&run(&format!("http http://shop.test/ proxy http://{closed}"), &[]).await, "down: proxy: ");
     // The resolver rejects an empty label without sending a query.

@@ -125,7 +125,7 @@ async fn tcp_returns_numeric_and_text_values() {
 
 #[tokio::test]
 async fn refused_connection_is_zero_for_booleans_and_error_for_values() {
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    let port = elpis_test_devices::free_port();
     let check = Check { port, ..Check::default() };
     assert_eq!(
         prober().run(&check, kind("remote_tcp_proc"), "127.0.0.1").await.outcome,

@@ -16,11 +16,7 @@ pub(crate) struct Snmpd {
 impl Snmpd {
     /// Starts an agent with a new engine ID, unless `config` sets one.
     pub(crate) fn start(config: &str) -> Snmpd {
-        // Another process may take the port before snmpd binds it.
-        let free_port = || std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        (0..4)
-            .find_map(|_| Snmpd::start_at(free_port(), config).ok())
-            .unwrap_or_else(|| Snmpd::start_at(free_port(), config).unwrap())
+        Snmpd::start_at(elpis_test_devices::free_port(), config).unwrap()
     }
 
     /// Stops the agent, and starts another on its port.

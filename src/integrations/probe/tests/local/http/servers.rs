@@ -52,9 +52,7 @@ impl Nginx {
     pub(super) async fn start() -> Nginx {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
-        let ports = [(); 2]
-            .map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap())
-            .map(|listener| listener.local_addr().unwrap().port());
+        let ports = [(); 2].map(|()| elpis_test_devices::free_port());
         let ([plain, secure], (ca, certificate)) = (ports, certificates());
         let identity = certificate.pem() + &certificate.key().serialize_pem();
         write("server.pem", &identity);
