@@ -30,3 +30,5 @@ CREATE TABLE IF NOT EXISTS tpoller (
   UNIQUE KEY public_key (public_key),
   UNIQUE KEY site_name (id_site, name)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_unicode_520_ci;
+
+ALTER TABLE ttrap_source MODIFY address VARCHAR(80) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin NOT NULL;

@@ -51,7 +51,10 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-remote-gateway", &["elpis-cli"]),
     ("elpis-poller", &["elpis-cli"]),
     ("elpis-sources", &["elpis-poller", "elpis-cli"]),
-    ("elpis-trap-server", &["elpis-worker", "elpis-cli", "elpis-dev"]),
+    (
+        "elpis-trap-server",
+        &["elpis-worker", "elpis-poller", "elpis-console-collection", "elpis-cli", "elpis-dev"],
+    ),
     ("elpis-vip", &["elpis-cli"]),
     ("elpis-worker", &["elpis-cli"]),
     // The commands build side by side, on one client.

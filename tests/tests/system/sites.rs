@@ -1,5 +1,6 @@
 //! Sites with real pollers, which reach the cluster through a proxy.
 
+mod behind_nat;
 mod network;
 
 use crate::support::dev::DevCluster;
@@ -175,6 +176,35 @@ fn a_lost_site_is_one_problem_and_its_replay_pages_nobody() {
 
 mod faults {
     use super::*;
+
+    #[test]
+    #[ignore = "takes a minute: make test-faults"]
+    fn the_results_of_a_poller_that_returns_late_enter_the_history() {
+        let (dev, target) = (DevCluster::up(&["--nodes", "1"]), Target::start());
+        let (token, links) = (add_site(&dev, "branch"), [Link::start(), Link::start()]);
+        add_checks(&dev, "branch", &target, AGENT_COUNT);
+        let _pollers = [
+            Poller::start(&dev, &links[0], &token, "first"),
+            Poller::start(&dev, &links[1], &token, "second"),
+        ];
+        wait_for_runners(&dev, "branch", &["first", "second"]);
+        target.serve(&dev, true, 2 * AGENT_COUNT);
+        links.iter().for_each(Link::cut);
+        target.serve(&dev, false, 4 * AGENT_COUNT);
+        target.serve(&dev, true, AGENT_COUNT);
+        links[0].restore();
+        wait_for_runners(&dev, "branch", &["first"]);
+        let with_outage = |table: &str, condition: &str| {
+            dev.count(&format!("SELECT COUNT(DISTINCT id_agent_module) FROM {table} JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND {condition}"))
+        };
+        let in_samples = || with_outage("tagent_data", "data=0");
+        let of_first = in_samples();
+        assert!((1..AGENT_COUNT as i64).contains(&of_first), "{of_first}");
+        links[1].restore();
+        dev.wait_until("all checks have the outage", TIMEOUT, || in_samples() == AGENT_COUNT as i64);
+        assert_eq!(with_outage("tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
+        wait_for_runners(&dev, "branch", &["first", "second"]);
+    }
 
     #[test]
     #[ignore = "takes two minutes: make test-faults"]

@@ -4,8 +4,11 @@ mod api;
 mod gateway;
 mod pages;
 mod receipts;
+mod replay;
+mod report_names;
 mod resource;
 mod session;
+mod traps;
 pub(crate) mod vantage;
 
 use elpis_access::Permission::{ManageCluster, View};
@@ -36,7 +39,11 @@ pub(super) static FEATURE: Feature = Feature {
     resources: &[generic::pages::<Sites>()],
     manual: "how-to/sites",
     public_routes: gateway::routes,
-    task: Some(|app, db| Box::pin(gateway::record_statuses(app, db))),
+    task: Some(|app, db| {
+        Box::pin(async move {
+            tokio::join!(gateway::record_statuses(app, db), traps::store(app, db));
+        })
+    }),
     ..Feature::EMPTY
 };
 

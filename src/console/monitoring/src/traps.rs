@@ -117,6 +117,6 @@ operations! {
         receiver_settings, "Change the accepted communities, the storm limit or the retention of traps")
         .response::<Changes>();
     LIST_SERVERS = op!("trap servers", GET "/api/v1/trap-servers", ViewSystem, api::list_servers, NO_PARAMS,
-        "List the state and counters of each node's trap server")
+        "List the state and counters of each node's trap server, and of the pollers that forward traps")
         .query::<PageQuery>().response::<Vec<TrapServer>>();
 }

@@ -66,9 +66,20 @@ pub fn poller_name(wanted: &str, taken: &[&str]) -> String {
     candidates.find(|name| !taken.contains(&name.as_str())).unwrap_or_default()
 }
 
-/// Qualifies the name of a poller or a host with its site.
+/// Qualifies the name of a poller or a host with its site, if it has one.
 pub fn qualify(name: &str, site: &str) -> String {
-    format!("{name}{SEPARATOR}{site}")
+    if site.is_empty() { name.to_owned() } else { format!("{name}{SEPARATOR}{site}") }
+}
+
+/// Returns the name of the agent for a report that a poller forwards, unless an agent in its site has the report's own. No
+/// poller can thus take a name that means another host elsewhere.
+pub fn forwarded_name(name: &str, site: &str) -> String {
+    if site_of(name) == site { name.to_owned() } else { qualify(name, site) }
+}
+
+/// Undoes [`qualify`].
+pub fn without_site(name: &str) -> &str {
+    name.rsplit_once(SEPARATOR).map_or(name, |(name, _)| name)
 }
 
 /// Returns the site of a qualified name; empty for a node's name.
@@ -113,6 +124,10 @@ mod tests {
             assert!(parse_name(invalid).is_err(), "{invalid}");
         }
         assert_eq!(["", "CLUSTER", "A"].map(|one| parse_setting(one).unwrap()), ["", "cluster", "a"]);
+        assert_eq!(
+            ["web", "web@a", "web@b"].map(|name| forwarded_name(name, "a")),
+            ["web@a", "web@a", "web@b@a"]
+        );
         assert_eq!([qualify("p", "a").as_str(), "n1"].map(site_of), ["a", ""]);
     }
 

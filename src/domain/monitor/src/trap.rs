@@ -118,6 +118,22 @@ pub struct TrapVariable {
     pub bytes: String,
 }
 
+/// A datagram that a poller has received. The cluster decodes it, so that no poller needs the communities and passwords.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardedDatagram {
+    /// Identifies it when it is delivered again, and in a reply.
+    pub id: [u8; 16],
+    /// The sender.
+    pub source: std::net::IpAddr,
+    /// Receive time in Unix milliseconds.
+    pub received_ms: i64,
+    /// The content.
+    pub data: Vec<u8>,
+}
+
+/// The [ID](ForwardedDatagram::id) of a datagram, and the reply to send to its sender.
+pub type DatagramReply = ([u8; 16], Vec<u8>);
+
 /// Translates OIDs and enumerated values, normally with MIB files.
 pub trait OidNames {
     /// Returns a name such as `IF-MIB::ifDescr.3`.

@@ -273,6 +273,9 @@ pub(crate) fn poller(options: PollerOptions) -> ExitCode {
         data: options.data,
         buffer_bytes: u64::from(options.buffer_size) << 20,
         plugin_socket: options.plugin_socket,
+        trap_listen: options.trap_listen,
+        tentacle_listen: options.tentacle_listen,
+        tentacle_password_file: options.tentacle_password_file,
     };
     serve(async move |stop| Ok(elpis_poller::run(config, stop).await?))
 }

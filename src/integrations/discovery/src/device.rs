@@ -243,7 +243,7 @@ impl ParentSource {
 }
 
 /// An existing agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownAgent {
     /// Its ID.
     pub id: u64,

@@ -20,7 +20,7 @@ pub const MAX_RATE: u32 = 10_000;
 pub type CredentialResolver = Arc<dyn Fn(&Check, &str) -> Check + Send + Sync>;
 
 /// SNMP settings to try on each address.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct SnmpCredential {
     /// The name that results and warnings show.
     pub name: String,
@@ -128,4 +128,7 @@ pub enum ScanError {
     /// Nothing responded, and a problem on this node affected every address.
     #[error("{0}")]
     Local(String),
+    /// A poller has not delivered a valid result.
+    #[error("{0}")]
+    Site(String),
 }

@@ -59,6 +59,22 @@ impl Targets {
         &self.0
     }
 
+    /// Returns those that meet a condition, as inclusive ranges.
+    pub(crate) fn ranges(&self, mut is_selected: impl FnMut(IpAddr) -> bool) -> Vec<(IpAddr, IpAddr)> {
+        let selected = Vec::from_iter(self.0.iter().copied().filter(|address| is_selected(*address)));
+        let is_next =
+            |a: &IpAddr, b: &IpAddr| a.is_ipv4() == b.is_ipv4() && to_number(*b) - to_number(*a) == 1;
+        selected.chunk_by(is_next).map(|run| (run[0], run[run.len() - 1])).collect()
+    }
+
+    /// Undoes [`Targets::ranges`].
+    pub(crate) fn from_ranges(ranges: &[(IpAddr, IpAddr)]) -> Targets {
+        let addresses = ranges.iter().flat_map(|&(first, last)| {
+            (to_number(first)..=to_number(last)).map(move |number| from_number(number, first))
+        });
+        Targets(addresses.take(MAX_ADDRESSES).collect())
+    }
+
     /// Returns whether the address may be contacted.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.binary_search(&address).is_ok()

@@ -14,6 +14,12 @@ pub fn refusal(check: &Check) -> Option<&str> {
     check.community.strip_prefix(DELIMITER)?.strip_prefix('e')
 }
 
+/// Returns a check without secrets, which reports this [`refusal`] instead of running.
+pub fn refuse(check: &Check, reason: &str) -> Check {
+    let community = format!("{DELIMITER}e{reason}");
+    Check { send: String::new(), community, parameters: Default::default(), ..check.clone() }
+}
+
 /// Returns the pieces of a text, each with whether it is a secret.
 fn pieces(text: &str) -> impl Iterator<Item = (Cow<'_, str>, bool)> {
     text.split(DELIMITER).enumerate().map(|(index, piece)| {

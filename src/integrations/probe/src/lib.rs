@@ -38,7 +38,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub use batching::{ProbeRequest, batch_requests};
-pub use credentials::refusal as credential_refusal;
+pub use credentials::{refusal as credential_refusal, refuse as refuse_credentials};
 pub use elpis_monitor::check::failure::FailureKind;
 pub use snmp::{SnmpColumn, SnmpWalk};
 pub use vantage::{TestRun, TestValue, Vantage};

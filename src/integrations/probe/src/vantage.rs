@@ -6,6 +6,7 @@
 use crate::{Outcome, ProbeRequest, Prober, SnmpWalk};
 use elpis_metrics::Series;
 use elpis_monitor::{Check, ModuleType, Status};
+use elpis_source_api::poller::SiteRequest;
 use elpis_source_api::{SiteClient, decode, encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -111,7 +112,8 @@ async fn run_in_site<T: DeserializeOwned>(
 ) -> Result<(String, Result<T, String>), String> {
     let request = Request { check: check.clone(), kind, target: target.to_owned(), limit, work };
     let payload = encode(&request).map_err(|error| error.to_string())?;
-    let (poller, response) = site.call(payload, limit + LINK_TIMEOUT).await?;
+    let (poller, response) =
+        site.send(&SiteRequest::Probe(payload)).await?.receive(limit + LINK_TIMEOUT).await?;
     let result = decode(&response).map_err(|error| format!("the poller {poller} has failed: {error}"))?;
     Ok((poller, result))
 }

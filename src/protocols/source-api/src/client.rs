@@ -100,6 +100,8 @@ pub enum SourceEvent {
     Refused(Vec<ModuleId>),
     /// Have the poller process this request, and pass its response to [`DataServerClient::respond`].
     PollerRequest(u64, Vec<u8>),
+    /// Have the poller stop processing this request.
+    PollerRequestEnded(u64),
 }
 
 enum ConnectionEvent {
@@ -204,6 +206,7 @@ impl DataServerClient {
                     ToSource::Welcome { .. } | ToSource::SiteResponse(_) => continue,
                     ToSource::Refused(modules) => SourceEvent::Refused(modules),
                     ToSource::PollerRequest(number, payload) => SourceEvent::PollerRequest(number, payload),
+                    ToSource::PollerRequestEnded(number) => SourceEvent::PollerRequestEnded(number),
                     ToSource::Accepting(shards) => {
                         self.backlog.add_shards(&shards);
                         // A shard may return before it has been reported as finished.

@@ -27,7 +27,7 @@ pub use backlog::Backlog;
 pub use client::{DataServerClient, Route, SourceEvent};
 pub use connections::{ConnectionId, Connections, Identity};
 pub use routes::{Routes, ShardRoute, poller_routes, routes_of};
-pub use site_client::SiteClient;
+pub use site_client::{SiteClient, SiteResponses};
 pub use types::*;
 pub use wire::{FrameReader, WireError, decode, encode, encode_frame};
 

@@ -8,6 +8,7 @@
 
 use crate::{AgentChecks, Reading, RepeatRequest, RepeatResult};
 use elpis_monitor::ModuleId;
+use elpis_monitor::trap::{DatagramReply, ForwardedDatagram};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
 pub const WINDOW_BYTES: usize = 256 << 10;
 /// Results that have waited for longer than this many seconds are a replay.
 pub const REPLAY_AFTER_S: u32 = 10;
+/// Maximum number of datagrams in a message.
+pub const MAX_DATAGRAMS: usize = 1_000;
 
 const TOKEN_PREFIX: &str = "elpis_site_";
 
@@ -105,12 +108,23 @@ pub enum FromPoller {
     },
     /// Sent every second, and before the first results of a replay.
     Heartbeat(Heartbeat),
-    /// Results of checks, in order, with a number that identifies them in [`ToPoller::Committed`].
+    /// Results of checks and reports of agents, in order, with a number that identifies them in [`ToPoller::Committed`].
     Results(u64, Vec<Reading>),
     /// Responses to [`ToPoller::Repeat`].
     Repeated(Vec<RepeatResult>),
-    /// The response to the [`ToPoller::Request`] with this number.
+    /// A response to the [`ToPoller::Request`] with this number.
     Response(u64, Vec<u8>),
+    /// What has arrived on the trap port, in order. The next such message must wait for [`ToPoller::DatagramsProcessed`].
+    Datagrams(Vec<ForwardedDatagram>),
+}
+
+/// The content of [`ToPoller::Request`]. Each response is an encoded `Result` whose error is a text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SiteRequest {
+    /// A test run or a walk, which `elpis-probe` encodes.
+    Probe(Vec<u8>),
+    /// A scan, which `elpis-discovery` encodes. It has many responses.
+    Scan(Vec<u8>),
 }
 
 /// A poller's periodic status.
@@ -148,6 +162,8 @@ pub struct Losses {
     pub wrong_time: u64,
     /// The number of buffer files whose remaining results could not be read.
     pub damaged_files: u64,
+    /// The number of traps that were discarded for any of these reasons, or because they arrived too fast.
+    pub traps: u64,
 }
 
 /// A message to a poller.
@@ -176,6 +192,10 @@ pub enum ToPoller {
     Repeat(Vec<RepeatRequest>),
     /// The poller must process this request, such as a test run, and respond with the same number.
     Request(u64, Vec<u8>),
+    /// The poller must stop processing the request with this number.
+    RequestEnded(u64),
+    /// The traps in the last datagrams are stored, and these replies are due. `None` = send the datagrams again.
+    DatagramsProcessed(Option<Vec<DatagramReply>>),
 }
 
 /// The addresses and keys of a cluster.

@@ -1,11 +1,16 @@
 //! Requests for a site's pollers. A poller may be connected to any node, and every data server knows them all, so one
 //! passes the request on.
 
-use crate::{FrameReader, Route, ToDataServer, ToSource, VERSION, WireError, encode_frame};
+use crate::poller::SiteRequest;
+use crate::{FrameReader, Route, ToDataServer, ToSource, VERSION, WireError, encode, encode_frame};
 use elpis_node_api::NodeClient;
 use std::borrow::Cow;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+
+const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends requests to one site.
 #[derive(Clone, Debug)]
@@ -25,36 +30,59 @@ impl SiteClient {
         SiteClient { route, node: me.name.clone(), site: site.to_owned() }
     }
 
-    /// Returns the name of the poller that has processed the request, and its response.
+    /// Sends a request to one of the site's pollers.
     ///
     /// # Errors
-    /// If no poller is connected, or none has responded within `limit`. The text says so.
-    pub async fn call(&self, payload: Vec<u8>, limit: Duration) -> Result<(String, Vec<u8>), String> {
-        let site = &self.site;
-        match tokio::time::timeout(limit, self.exchange(payload)).await {
+    /// If no data server can be reached. The text says so.
+    pub async fn send(&self, request: &SiteRequest) -> Result<SiteResponses, String> {
+        let site = self.site.clone();
+        match timeout(SEND_TIMEOUT, self.write(request)).await {
+            Ok(Ok(stream)) => Ok(SiteResponses { site, frames: FrameReader::new(stream) }),
+            Ok(Err(error)) => Err(format!("cannot reach the site {site}: {error}; try again")),
+            Err(_) => Err(format!("the request for the site {site} was interrupted; try again")),
+        }
+    }
+
+    async fn write(&self, request: &SiteRequest) -> Result<UnixStream, WireError> {
+        let mut stream = self.route.connect().await?;
+        let (source, node) = (Cow::Borrowed("site request"), Cow::Borrowed(self.node.as_str()));
+        let hello = ToDataServer::Hello { version: VERSION, source, node, run: [0; 16] };
+        for message in
+            [hello, ToDataServer::SiteRequest { site: self.site.clone(), payload: encode(request)? }]
+        {
+            stream.write_all(&encode_frame(&message)?).await?;
+        }
+        Ok(stream)
+    }
+}
+
+/// The responses to a request. Dropping this stops the poller's work on it.
+#[derive(Debug)]
+pub struct SiteResponses {
+    site: String,
+    frames: FrameReader<UnixStream>,
+}
+
+impl SiteResponses {
+    /// Returns the name of the poller that is processing the request, and its next response.
+    ///
+    /// # Errors
+    /// If no poller is connected, or it has not responded within `limit`. The text says so.
+    pub async fn receive(&mut self, limit: Duration) -> Result<(String, Vec<u8>), String> {
+        let read = async {
+            while let Some(message) = self.frames.next().await? {
+                if let ToSource::SiteResponse(response) = message {
+                    return Ok(Some(response));
+                }
+            }
+            Ok::<_, WireError>(None)
+        };
+        let (result, site) = (timeout(limit, read).await, &self.site);
+        match result {
             Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => Err(format!("the request for the site {site} was interrupted; try again")),
             Ok(Err(error)) => Err(format!("cannot reach the site {site}: {error}; try again")),
             Err(_) => Err(format!("the site {site} did not respond within {} s", limit.as_secs())),
         }
-    }
-
-    async fn exchange(
-        &self,
-        payload: Vec<u8>,
-    ) -> Result<Option<Result<(String, Vec<u8>), String>>, WireError> {
-        let mut stream = self.route.connect().await?;
-        let (source, node) = (Cow::Borrowed("site request"), Cow::Borrowed(self.node.as_str()));
-        let hello = ToDataServer::Hello { version: VERSION, source, node, run: [0; 16] };
-        for message in [hello, ToDataServer::SiteRequest { site: self.site.clone(), payload }] {
-            stream.write_all(&encode_frame(&message)?).await?;
-        }
-        let mut frames = FrameReader::new(stream);
-        while let Some(message) = frames.next().await? {
-            if let ToSource::SiteResponse(response) = message {
-                return Ok(Some(response));
-            }
-        }
-        Ok(None)
     }
 }

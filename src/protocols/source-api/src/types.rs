@@ -63,7 +63,8 @@ pub enum ToDataServer<'a> {
     /// The state of the poller that this connection represents. It must precede the subscription. Sites exist only after
     /// an update has finished, so no data server of an earlier version receives this variant or the next two.
     Poller(PollerState),
-    /// Asks for a poller of a site to process a request. The data server replies with [`ToSource::SiteResponse`].
+    /// Asks for a poller of a site to process a request. The data server replies with [`ToSource::SiteResponse`], as often as
+    /// the poller does. Closing the connection ends the request.
     SiteRequest {
         /// The site's name.
         site: String,
@@ -80,6 +81,8 @@ pub struct PollerState {
     /// The number of pollers that its site has, including those that are not connected.
     pub site_pollers: usize,
     /// Whether it is delivering results from its buffer, which later ones may already have superseded.
+    pub has_backlog: bool,
+    /// Whether it is also catching up, so that it is worth waiting for its current results.
     pub is_replaying: bool,
 }
 
@@ -121,6 +124,8 @@ pub enum ToSource {
     PollerRequest(u64, Vec<u8>),
     /// The name and the response of the poller that has processed a [`ToDataServer::SiteRequest`], or why none has.
     SiteResponse(Result<(String, Vec<u8>), String>),
+    /// Nobody waits for the [`ToSource::PollerRequest`] with this number any more.
+    PollerRequestEnded(u64),
 }
 
 /// A request to run a check once, outside its schedule.
@@ -216,6 +221,22 @@ pub enum Reading {
     Pushed(Box<Pushed>),
     /// Like [`Self::Scrape`], with what the data server needs to interpret a series that vanishes. Added in version 4.
     DescribedScrape(CheckResult, Box<CheckDetails>, Vec<(Series, SeriesTraits)>, Extent),
+    /// A report that an agent has sent to a poller. Sites exist only after an update has finished, so no data server of an
+    /// earlier version receives this variant.
+    File(Box<ReportFile>),
+}
+
+/// A software agent's report, as it was sent.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ReportFile {
+    /// The agent's name, which selects the shard. It is that in the content, to which a gateway may have added the site.
+    pub agent: String,
+    /// The file's name.
+    pub name: String,
+    /// When the poller received it, in Unix milliseconds.
+    pub received_ms: i64,
+    /// The file's content.
+    pub content: Vec<u8>,
 }
 
 /// A call of a push URL, or values from the API.
@@ -296,14 +317,17 @@ impl Reading {
             | Reading::Cluster(_)
             | Reading::TrapAlert(_)
             | Reading::Derived(_)
-            | Reading::Pushed(_) => None,
+            | Reading::Pushed(_)
+            | Reading::File(_) => None,
         }
     }
 
-    /// Moves the times of a check's reading by this many seconds, because its source's clock was wrong.
+    /// Moves the times of a poller's reading by this many seconds, because its clock was wrong.
     pub fn shift(&mut self, seconds: i64) {
-        if let Reading::FailedCheck(.., failure) = self {
-            failure.ended_at += seconds;
+        match self {
+            Reading::FailedCheck(.., failure) => failure.ended_at += seconds,
+            Reading::File(file) => file.received_ms += seconds * 1000,
+            _ => {}
         }
         if let Some(result) = self.check_result_mut() {
             result.slot += seconds;
@@ -333,6 +357,7 @@ impl Reading {
                 // A text can be as large as several numbers.
                 PushedContent::Values(all) => all.iter().map(|one| 1 + one.value.value.len() / 1_000).sum(),
             },
+            Reading::File(file) => file.content.len() / 250,
             _ => 0,
         };
         1 + values / VALUES_PER_READING
@@ -358,6 +383,7 @@ impl Reading {
             | Reading::Scrape(result, ..)
             | Reading::DescribedScrape(result, ..) => result.shard,
             Reading::Pushed(pushed) => elpis_monitor::Shard::of_agent(&pushed.agent).number(),
+            Reading::File(file) => elpis_monitor::Shard::of_agent(&file.agent).number(),
             Reading::Report(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),
             Reading::TrapAlert(update) => elpis_monitor::Shard::of_agent(&update.agent).number(),
             Reading::Derived(report) => elpis_monitor::Shard::of_agent(&report.agent).number(),

@@ -1,7 +1,11 @@
-//! The standalone server, which needs no cluster. It stores plain files in a directory, or relays to another server.
+//! The standalone server, which needs no cluster. It stores plain files in a directory, relays to another server, or queues
+//! reports for a poller.
 
 mod agent_storage;
+mod queue;
 mod relay;
+
+pub use queue::QueuedReport;
 
 use crate::agent_files::UploadChecksums;
 use crate::audit::AuditDestination;
@@ -13,12 +17,13 @@ use crate::sync::ServerInfo;
 use crate::tls::ServerTls;
 use agent_storage::AgentStorage;
 use elpis_tasks::Tasks;
+use queue::QueueStorage;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -29,6 +34,12 @@ pub enum Mode {
     Store(FileSettings),
     /// Passes each connection on to another server.
     Relay(ClientConfig),
+    /// Passes each report to this queue.
+    Queue(mpsc::Sender<QueuedReport>),
+}
+
+fn is_report(name: &str) -> bool {
+    name.ends_with(".data")
 }
 
 /// Settings of the standalone server.
@@ -63,6 +74,7 @@ impl std::fmt::Debug for StandaloneConfig {
 enum Destination {
     Files(FileStore),
     Upstream(ClientConfig),
+    Queue(mpsc::Sender<QueuedReport>),
 }
 
 /// A standalone server that is ready to run.
@@ -88,6 +100,7 @@ impl StandaloneServer {
                 )?)
             }
             Mode::Relay(upstream) => Destination::Upstream(upstream),
+            Mode::Queue(reports) => Destination::Queue(reports),
         };
         Ok(StandaloneServer {
             gateway: Gateway::new(config.limits.clone()),
@@ -196,6 +209,10 @@ impl StandaloneServer {
                 self.gateway.serve(&storage, stream, peer, password, stop).await
             }
             Destination::Files(files) => self.gateway.serve(files, stream, peer, password, stop).await,
+            Destination::Queue(reports) => {
+                let storage = QueueStorage { reports, checksums: &self.checksums };
+                self.gateway.serve(&storage, stream, peer, password, stop).await
+            }
             Destination::Upstream(upstream) => {
                 Box::pin(relay::serve(&self.gateway, upstream, stream, peer, password, stop)).await
             }

@@ -91,6 +91,8 @@ pub(crate) struct ReportState {
     pub(crate) last_scrape: Option<(i64, Extent)>,
     /// Whether the last scrape that had this series expected it to vanish.
     pub(crate) is_short_lived: bool,
+    /// When the module's lost site came back, if the module has been unreachable since.
+    pub(crate) site_returned_at: Option<std::num::NonZeroI64>,
     /// The stored series, cached while late samples keep arriving.
     pub(crate) late_series: Option<Box<CachedSeries>>,
 }

@@ -42,6 +42,7 @@ mod report_timing;
 mod reports;
 mod resolve;
 mod scanner;
+mod site_intake;
 mod site_requests;
 mod sources;
 mod spool_reader;

@@ -127,9 +127,13 @@ impl UnknownDetector {
                     let full_module = module.to_module();
                     let coverage = coverage(cached.shard, pin, &full_module);
                     let subject = (&cached.agent, &full_module, &module.state);
-                    if let ControlFlow::Break(outcome) =
-                        sites::review(subject, pin.site, coverage.as_ref(), since, ctx)
-                    {
+                    if let ControlFlow::Break(outcome) = sites::review(
+                        subject,
+                        pin.site,
+                        coverage.as_ref(),
+                        (since, &mut module.report_state.site_returned_at),
+                        ctx,
+                    ) {
                         found.extend(outcome.map(|outcome| (index, outcome)));
                         continue;
                     }

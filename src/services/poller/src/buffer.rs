@@ -1,4 +1,4 @@
-//! The uncommitted results: a log of records in numbered files. When it is full, the oldest file is deleted.
+//! The uncommitted results or traps: a log of records in numbered files. When it is full, the oldest file is deleted.
 //!
 //! A record is its content's length and CRC-32C, four bytes each, and then the content. Each process starts a new file, so a
 //! record that a power failure has cut short is the last of its file.
@@ -6,10 +6,12 @@
 use crate::directory::create_private;
 use elpis_source_api::poller::Losses;
 use elpis_source_api::{Reading, decode};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::marker::PhantomData;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,21 +21,21 @@ const HEADER_BYTES: u64 = 8;
 const FILES_PER_LIMIT: u64 = 8;
 const MAX_FILE_BYTES: u64 = 256 << 10;
 
-/// Results that were buffered together.
+/// Items that were buffered together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct Record<T = Reading> {
     /// The [era](crate::clock) of its times.
     pub(crate) era: u32,
     /// When it was buffered, in Unix seconds.
     pub(crate) written_at: i64,
-    pub(crate) readings: Vec<Reading>,
+    pub(crate) items: Vec<T>,
 }
 
 /// The number of a file, and an offset in it.
 pub(crate) type Position = (u64, u64);
 
 #[derive(Debug)]
-pub(crate) struct Buffer {
+pub(crate) struct Buffer<T = Reading> {
     directory: PathBuf,
     limit: u64,
     /// The length of each file, by its number.
@@ -47,6 +49,9 @@ pub(crate) struct Buffer {
     /// All before this is committed.
     start: Position,
     pub(crate) losses: Losses,
+    /// Whether records have been discarded since the buffer was last empty.
+    has_overflowed: bool,
+    item: PhantomData<T>,
 }
 
 fn file_path(directory: &Path, number: u64) -> PathBuf {
@@ -60,8 +65,8 @@ fn create(directory: &Path, number: u64) -> io::Result<(u64, Arc<File>)> {
     Ok((number, Arc::new(file)))
 }
 
-impl Buffer {
-    pub(crate) fn open(directory: &Path, limit: u64, losses: Losses) -> io::Result<Buffer> {
+impl<T: DeserializeOwned> Buffer<T> {
+    pub(crate) fn open(directory: &Path, limit: u64, losses: Losses) -> io::Result<Buffer<T>> {
         create_private(directory)?;
         let mut files = BTreeMap::new();
         for entry in fs::read_dir(directory)? {
@@ -77,7 +82,18 @@ impl Buffer {
         let current = create(directory, files.keys().next_back().map_or(1, |last| last + 1))?;
         files.insert(current.0, 0);
         let (directory, unsynced) = (directory.to_owned(), Vec::new());
-        Ok(Buffer { directory, limit, files, current, unsynced, opened: None, start: (0, 0), losses })
+        Ok(Buffer {
+            directory,
+            limit,
+            files,
+            current,
+            unsynced,
+            opened: None,
+            start: (0, 0),
+            losses,
+            has_overflowed: false,
+            item: PhantomData,
+        })
     }
 
     /// Returns the position of the oldest uncommitted record.
@@ -91,17 +107,26 @@ impl Buffer {
         self.files.values().sum::<u64>().saturating_sub(committed)
     }
 
+    /// Returns whether half of the limit is free, and the disk has had room so far.
+    pub(crate) fn has_room_to_spare(&self) -> bool {
+        self.bytes() < self.limit / 2 && !self.has_overflowed
+    }
+
     /// Appends an [encoded](elpis_source_api::encode) record. Old ones make room for it if the buffer or the disk is full.
-    pub(crate) fn append(&mut self, content: &[u8]) -> io::Result<()> {
+    /// Returns `false` if there is none even then, and counts its `items` as lost.
+    pub(crate) fn append(&mut self, content: &[u8], items: usize) -> io::Result<bool> {
         let length = u32::try_from(content.len()).map_err(io::Error::other)?;
         let record = [&length.to_be_bytes(), &crc32c::crc32c(content).to_be_bytes(), content].concat();
         loop {
             match self.write(&record) {
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-                        && self.files.len() > 1 =>
-                {
-                    self.discard_oldest()?;
+                Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+                    if self.files.len() == 1 && !self.rewind()? {
+                        self.losses.overflow += items as u64;
+                        return Ok(false);
+                    }
+                    if self.files.len() > 1 {
+                        self.discard_oldest()?;
+                    }
                 }
                 result => break result?,
             }
@@ -109,7 +134,20 @@ impl Buffer {
         while self.files.len() > 1 && self.bytes() > self.limit {
             self.discard_oldest()?;
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Frees the space of the only file, if it has records and all are committed. Returns whether it has.
+    fn rewind(&mut self) -> io::Result<bool> {
+        let number = self.current.0;
+        if self.bytes() > 0 || self.files.get(&number).is_none_or(|len| *len == 0) {
+            return Ok(false);
+        }
+        self.current.1.set_len(0)?;
+        fs::rename(file_path(&self.directory, number), file_path(&self.directory, number + 1))?;
+        (self.current.0, self.files, self.start) =
+            (number + 1, BTreeMap::from([(number + 1, 0)]), (number + 1, 0));
+        Ok(true)
     }
 
     fn write(&mut self, record: &[u8]) -> io::Result<()> {
@@ -132,14 +170,16 @@ impl Buffer {
         let Some(oldest) = self.files.keys().next().copied() else { return Ok(()) };
         let mut position = self.start;
         while let Some((record, next)) = self.read(position)?.filter(|(_, next)| next.0 == oldest) {
-            self.losses.overflow += record.readings.len() as u64;
+            self.losses.overflow += record.items.len() as u64;
             position = next;
         }
-        self.release((oldest + 1, 0))
+        self.release((oldest + 1, 0))?;
+        self.has_overflowed = self.bytes() > 0;
+        Ok(())
     }
 
     /// Returns the first record at or after a position, and the position behind it.
-    pub(crate) fn read(&mut self, from: Position) -> io::Result<Option<(Record, Position)>> {
+    pub(crate) fn read(&mut self, from: Position) -> io::Result<Option<(Record<T>, Position)>> {
         let mut from = from.max(self.start);
         while let Some((number, len)) = self.files.range(from.0..).next().map(|(number, len)| (*number, *len))
         {
@@ -182,6 +222,7 @@ impl Buffer {
         }
         if self.bytes() == 0 {
             self.unsynced.clear();
+            self.has_overflowed = false;
         }
         Ok(())
     }
@@ -201,7 +242,11 @@ impl Buffer {
 }
 
 /// Returns a record and its end, or `None` if it is damaged.
-fn read_record(file: &File, offset: u64, file_len: u64) -> io::Result<Option<(Record, u64)>> {
+fn read_record<T: DeserializeOwned>(
+    file: &File,
+    offset: u64,
+    file_len: u64,
+) -> io::Result<Option<(Record<T>, u64)>> {
     if offset + HEADER_BYTES > file_len {
         return Ok(None);
     }
@@ -228,8 +273,8 @@ pub(crate) mod tests {
         let found = Ok("1".to_owned());
         let result =
             CheckResult { module: ModuleId(1), shard: 2, slot, forced: false, found, note: String::new() };
-        let record = Record { era, written_at: slot, readings: vec![Reading::Check(result)] };
-        buffer.append(&encode(&record).unwrap()).unwrap();
+        let record = Record { era, written_at: slot, items: vec![Reading::Check(result)] };
+        assert!(buffer.append(&encode(&record).unwrap(), 1).unwrap());
     }
 
     fn slots(buffer: &mut Buffer) -> Vec<i64> {
@@ -244,7 +289,7 @@ pub(crate) mod tests {
     #[test]
     fn records_survive_a_crash_in_order_up_to_the_damage() {
         let directory = tempfile::tempdir().unwrap();
-        let open = || Buffer::open(directory.path(), 1 << 20, Losses::default()).unwrap();
+        let open = || Buffer::<Reading>::open(directory.path(), 1 << 20, Losses::default()).unwrap();
         let mut buffer = open();
         (1..=3).for_each(|slot| append(&mut buffer, 0, slot));
         buffer.current.1.set_len(buffer.bytes() - 1).unwrap();
@@ -256,6 +301,22 @@ pub(crate) mod tests {
         buffer.release(end).unwrap();
         buffer.close().unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_full_disk_costs_results_but_not_the_poller() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut buffer = Buffer::open(directory.path(), 1 << 20, Losses::default()).unwrap();
+        let file = std::mem::replace(&mut buffer.current.1, Arc::new(File::create("/dev/full").unwrap()));
+        assert!(!buffer.append(b"any", 3).unwrap());
+        buffer.current.1 = file;
+        append(&mut buffer, 0, 1);
+        assert!(!buffer.rewind().unwrap(), "the record is uncommitted");
+        let end = buffer.read((0, 0)).unwrap().unwrap().1;
+        buffer.release(end).unwrap();
+        assert!(buffer.rewind().unwrap());
+        append(&mut buffer, 0, 2);
+        assert_eq!((slots(&mut buffer), buffer.losses.overflow), (vec![2], 3));
     }
 
     #[test]

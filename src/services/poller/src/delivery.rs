@@ -33,13 +33,13 @@ pub(crate) struct Delivery {
     last_number: u64,
 }
 
-/// Buffers results, in as many records as their size requires.
-pub(crate) fn store(buffer: &mut Buffer, mut record: Record) -> io::Result<()> {
+/// Buffers results, in as many records as their size requires. Returns whether there was room for all.
+pub(crate) fn store(buffer: &mut Buffer, mut record: Record) -> io::Result<bool> {
     let content = encode(&record).map_err(io::Error::other)?;
-    match record.readings.as_slice() {
-        [] => Ok(()),
+    match record.items.as_slice() {
+        [] => Ok(true),
         all if all.len() <= MAX_RECORD_READINGS && content.len() <= MAX_RECORD_BYTES => {
-            buffer.append(&content)
+            buffer.append(&content, all.len())
         }
         [one] => {
             let why = format!(
@@ -49,12 +49,12 @@ pub(crate) fn store(buffer: &mut Buffer, mut record: Record) -> io::Result<()> {
             let error =
                 |result: &CheckResult| CheckResult { found: Err(why), note: String::new(), ..*result };
             let readings = Vec::from_iter(one.check_result().map(error).map(Reading::Check));
-            store(buffer, Record { readings, ..record })
+            store(buffer, Record { items: readings, ..record })
         }
         all => {
-            let readings = record.readings.split_off(all.len() / 2);
-            let second = Record { readings, ..record };
-            store(buffer, record).and_then(|()| store(buffer, second))
+            let readings = record.items.split_off(all.len() / 2);
+            let second = Record { items: readings, ..record };
+            Ok(store(buffer, record)? & store(buffer, second)?)
         }
     }
 }
@@ -77,12 +77,12 @@ impl Delivery {
             bytes += if end.0 == self.next.0 { end.1 - self.next.1 } else { end.1 };
             self.next = end;
             let Some(correction_s) = clock.correction_s(record.era) else {
-                buffer.losses.wrong_time += record.readings.len() as u64;
+                buffer.losses.wrong_time += record.items.len() as u64;
                 continue;
             };
-            record.readings.iter_mut().for_each(|reading| reading.shift(correction_s));
+            record.items.iter_mut().for_each(|reading| reading.shift(correction_s));
             first_at.get_or_insert(record.written_at + correction_s);
-            readings.append(&mut record.readings);
+            readings.append(&mut record.items);
         }
         if bytes == 0 {
             return Ok(None);
@@ -184,7 +184,7 @@ mod tests {
             Reading::Check(CheckResult { module: ModuleId(1), shard: 2, slot, forced: false, found, note })
         };
         let readings = [(1, 1), (2, MAX_MESSAGE_BYTES), (3, 1)].map(reading).into();
-        store(&mut buffer, Record { era: 0, written_at: 3, readings }).unwrap();
+        store(&mut buffer, Record { era: 0, written_at: 3, items: readings }).unwrap();
         let results = send(&mut Delivery::default(), &mut buffer, &Clock::default(), 3);
         let found: Vec<_> = results.iter().map(|result| (result.slot, result.found.is_ok())).collect();
         assert_eq!(found, [(1, true), (2, false), (3, true)]);

@@ -16,6 +16,8 @@ pub(crate) const STATE: &str = "state.json";
 pub(crate) const CHECKS: &str = "checks";
 /// The directory of the uncommitted results.
 pub(crate) const BUFFER: &str = "buffer";
+/// The directory of the uncommitted traps.
+pub(crate) const TRAPS: &str = "traps";
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
@@ -63,8 +65,9 @@ impl Directory {
 
     /// Deletes all that belongs to the current enrollment. The identity goes last, so that this is repeated after a crash.
     pub(crate) fn erase(&self) -> Result<(), PollerError> {
-        let buffer = self.path(BUFFER);
-        if_exists(fs::remove_dir_all(&buffer)).map_err(PollerError::file(&buffer))?;
+        for buffer in [BUFFER, TRAPS].map(|name| self.path(name)) {
+            if_exists(fs::remove_dir_all(&buffer)).map_err(PollerError::file(&buffer))?;
+        }
         for path in [CHECKS, STATE, IDENTITY].map(|name| self.path(name)) {
             if_exists(fs::remove_file(&path)).map_err(PollerError::file(&path))?;
         }

@@ -4,30 +4,31 @@ use crate::assignments::Assignments;
 use crate::buffer::{Buffer, Position, Record};
 use crate::clock::{Clock, Local};
 use crate::delivery::{self, Delivery};
-use crate::directory::{BUFFER, CHECKS, Directory, IDENTITY, STATE};
+use crate::directory::{BUFFER, CHECKS, Directory, IDENTITY, STATE, TRAPS};
 use crate::identity::Identity;
 use crate::link::{self, Event};
+use crate::reports::{self, Reports};
+use crate::requests::Requests;
+use crate::traps::Traps;
 use crate::{Config, PollerError};
 use elpis_monitor::check::CHECK_TYPES;
 use elpis_node_api::boottime_ms;
 use elpis_probe::{Limits, Prober};
 use elpis_source_api::poller::{
-    ClusterAccess, FromPoller, HEARTBEAT_INTERVAL, Heartbeat, Load, Losses, MAX_MESSAGE_BYTES,
-    REPLAY_AFTER_S, ToPoller, VERSION,
+    ClusterAccess, FromPoller, HEARTBEAT_INTERVAL, Heartbeat, Load, Losses, REPLAY_AFTER_S, ToPoller, VERSION,
 };
 use elpis_source_api::{ConnectionId, Reading, encode_frame};
 use elpis_sources::network::Runner;
+use elpis_tentacle::standalone::QueuedReport;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const MAX_IN_FLIGHT: usize = 8_192;
-/// Maximum number of concurrent test runs and walks.
-const MAX_REQUESTS: usize = 64;
 /// Results are buffered and sent at most this often.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 /// Results that the cluster does not take at once are synced to disk at this interval.
@@ -51,7 +52,7 @@ struct Connection {
     delivery: Delivery,
     /// Whether the last heartbeat has announced a replay.
     is_replaying: bool,
-    requests: JoinSet<FromPoller>,
+    requests: Requests,
 }
 
 struct Engine<'a> {
@@ -65,7 +66,10 @@ struct Engine<'a> {
     assignments: Assignments,
     runner: Runner,
     unbuffered: Vec<Reading>,
+    /// The confirmations that the senders of the unbuffered reports wait for.
+    unconfirmed: Vec<oneshot::Sender<()>>,
     buffer: Buffer,
+    traps: Traps,
     connection: Option<Connection>,
     syncs: JoinSet<std::io::Result<()>>,
     next_flush: Instant,
@@ -75,6 +79,8 @@ struct Engine<'a> {
     start_at_sync: Position,
     next_save: Instant,
     is_saving_failing: bool,
+    is_identity_changed: bool,
+    is_sync_failing: bool,
 }
 
 #[expect(
@@ -113,7 +119,7 @@ pub(crate) async fn run(
 ) -> Result<(), PollerError> {
     let (events_tx, mut events) = mpsc::channel(4);
     let mut engine = Engine::open(config, directory, identity)?;
-    let mut link = JoinSet::new();
+    let (mut reports, mut link) = (Reports::listen(config).await?, JoinSet::new());
     link.spawn(link::maintain(engine.identity.dialer(config)?, engine.cluster.subscribe(), events_tx));
     loop {
         let until = engine.next_wakeup();
@@ -123,19 +129,16 @@ pub(crate) async fn run(
             repeated = engine.runner.wait() => {
                 repeated.into_values().for_each(|results| engine.send(&FromPoller::Repeated(results)));
             }
-            Some(response) = next_response(&mut engine.connection) => engine.send(&response),
-            Some(synced) = engine.syncs.join_next() => {
-                synced.unwrap_or_else(|error| Err(error.into())).map_err(engine.buffer_error())?;
+            Some(report) = reports.receive() => engine.accept_report(report),
+            () = engine.traps.arrival() => {
+                engine.take_traps()?;
+                engine.deliver_traps()?;
             }
+            Some(synced) = engine.syncs.join_next() => engine.finish_sync(synced.unwrap_or_else(|error| Err(error.into()))),
             () = sleep_until(until) => {}
         }
         engine.advance()?;
     }
-}
-
-async fn next_response(connection: &mut Option<Connection>) -> Option<FromPoller> {
-    let response = connection.as_mut()?.requests.join_next().await?;
-    response.inspect_err(|error| tracing::error!(%error, "a test run or walk has failed")).ok()
 }
 
 impl<'a> Engine<'a> {
@@ -163,6 +166,8 @@ impl<'a> Engine<'a> {
             assignments: directory.read(CHECKS)?.and_then(parse).unwrap_or_default(),
             runner: new_runner(config),
             unbuffered: Vec::new(),
+            unconfirmed: Vec::new(),
+            traps: Traps::open(config, directory)?,
             buffer: Buffer::open(&path, config.buffer_bytes, state.losses)
                 .map_err(PollerError::file(&path))?,
             state,
@@ -174,6 +179,8 @@ impl<'a> Engine<'a> {
             start_at_sync: (0, 0),
             next_save: now,
             is_saving_failing: false,
+            is_identity_changed: false,
+            is_sync_failing: false,
         };
         engine.save();
         engine.schedule_all()?;
@@ -182,9 +189,10 @@ impl<'a> Engine<'a> {
 
     fn close(mut self) -> Result<(), PollerError> {
         self.flush()?;
+        self.take_traps()?;
         self.save();
-        let error = self.buffer_error();
-        self.buffer.close().map_err(error)
+        let errors = (self.buffer_error(), self.traps_error());
+        self.buffer.close().map_err(errors.0).and(self.traps.buffer.close().map_err(errors.1))
     }
 
     fn now_ms(&self) -> i64 {
@@ -193,6 +201,11 @@ impl<'a> Engine<'a> {
 
     fn buffer_error(&self) -> impl Fn(std::io::Error) -> PollerError + use<> {
         let path = self.directory.path(BUFFER);
+        move |error| PollerError::file(&path)(error)
+    }
+
+    fn traps_error(&self) -> impl Fn(std::io::Error) -> PollerError + use<> {
+        let path = self.directory.path(TRAPS);
         move |error| PollerError::file(&path)(error)
     }
 
@@ -237,17 +250,27 @@ impl<'a> Engine<'a> {
         let is_connected = self.send_heartbeat()?;
         if now >= self.next_sync && self.syncs.is_empty() {
             self.next_sync = now + SYNC_INTERVAL;
-            let files = self.buffer.take_unsynced();
+            let mut files = self.traps.buffer.take_unsynced();
             let is_stuck =
                 std::mem::replace(&mut self.start_at_sync, self.buffer.start()) == self.buffer.start();
-            if !files.is_empty() && (is_stuck || self.connection.as_ref().is_none_or(|one| one.is_replaying))
-            {
+            if is_stuck || self.connection.as_ref().is_none_or(|one| one.is_replaying) {
+                files.extend(self.buffer.take_unsynced());
+            }
+            if !files.is_empty() {
                 self.syncs.spawn_blocking(move || files.iter().try_for_each(|file| file.sync_data()));
             }
         }
+        self.deliver_traps()?;
+        self.buffer.losses.traps += self.traps.take_losses();
         if self.buffer.losses != self.state.losses {
-            let Losses { overflow, wrong_time, damaged_files } = self.buffer.losses;
-            tracing::warn!(overflow, wrong_time, damaged_files, "results have been discarded");
+            let Losses { overflow, wrong_time, damaged_files, traps } = self.buffer.losses;
+            tracing::warn!(
+                overflow,
+                wrong_time,
+                damaged_files,
+                traps,
+                "results or traps have been discarded"
+            );
             (self.loss_heartbeats, self.next_save) = (0, now);
         } else if is_connected && self.state.losses != Losses::default() {
             self.loss_heartbeats += 1;
@@ -255,7 +278,8 @@ impl<'a> Engine<'a> {
                 (self.buffer.losses, self.next_save) = (Losses::default(), now);
             }
         }
-        if now >= self.next_save || (self.assignments.is_changed && !self.is_saving_failing) {
+        let is_changed = self.assignments.is_changed || self.is_identity_changed;
+        if now >= self.next_save || (is_changed && !self.is_saving_failing) {
             self.save();
         }
         Ok(())
@@ -265,7 +289,7 @@ impl<'a> Engine<'a> {
     fn save(&mut self) {
         self.state.clock.prepare_saving(local_time());
         self.state.losses = self.buffer.losses;
-        let saved = self.directory.write_json(STATE, &self.state).and_then(|()| self.save_assignments());
+        let saved = self.directory.write_json(STATE, &self.state).and_then(|()| self.save_changes());
         let was_failing = std::mem::replace(&mut self.is_saving_failing, saved.is_err());
         self.next_save = Instant::now() + if saved.is_ok() { SAVE_INTERVAL } else { SYNC_INTERVAL };
         if let Some(error) = saved.err().filter(|_| !was_failing) {
@@ -273,7 +297,11 @@ impl<'a> Engine<'a> {
         }
     }
 
-    fn save_assignments(&mut self) -> Result<(), PollerError> {
+    fn save_changes(&mut self) -> Result<(), PollerError> {
+        if self.is_identity_changed {
+            self.directory.write_json(IDENTITY, &self.identity)?;
+            self.is_identity_changed = false;
+        }
         if self.assignments.is_changed {
             self.directory.write(CHECKS, &self.assignments.to_file().map_err(self.checks_error())?)?;
             self.assignments.is_changed = false;
@@ -283,8 +311,51 @@ impl<'a> Engine<'a> {
 
     fn flush(&mut self) -> Result<(), PollerError> {
         let (era, written_at) = (self.state.clock.era(), self.now_ms().div_euclid(1000));
-        let record = Record { era, written_at, readings: std::mem::take(&mut self.unbuffered) };
-        delivery::store(&mut self.buffer, record).map_err(self.buffer_error())
+        let record = Record { era, written_at, items: std::mem::take(&mut self.unbuffered) };
+        let is_stored = delivery::store(&mut self.buffer, record).map_err(self.buffer_error())?;
+        let unconfirmed = std::mem::take(&mut self.unconfirmed);
+        if is_stored && !unconfirmed.is_empty() {
+            let files = self.buffer.take_unsynced();
+            self.syncs.spawn_blocking(move || {
+                files.iter().try_for_each(|file| file.sync_data())?;
+                // An agent that has left sends its report again.
+                unconfirmed.into_iter().for_each(|sender| _ = sender.send(()));
+                Ok(())
+            });
+        }
+        Ok(())
+    }
+
+    /// A failure is not fatal, because the records can usually still be read and delivered. If not, they count as damaged.
+    fn finish_sync(&mut self, result: std::io::Result<()>) {
+        let was_failing = std::mem::replace(&mut self.is_sync_failing, result.is_err());
+        if let Some(error) = result.err().filter(|_| !was_failing) {
+            tracing::error!(%error, "cannot sync the buffer, so a power failure would lose results; check the disk");
+        }
+    }
+
+    /// Agents have their own buffers, so they keep their reports when this one is filling up.
+    fn accept_report(&mut self, QueuedReport { name, content, stored }: QueuedReport) {
+        if self.buffer.has_room_to_spare() {
+            let reading = reports::to_reading(name, content, self.now_ms());
+            self.unbuffered.push(reading);
+            self.unconfirmed.push(stored);
+        }
+    }
+
+    fn take_traps(&mut self) -> Result<(), PollerError> {
+        let now_ms = self.now_ms();
+        self.traps.take(self.state.clock.era(), now_ms, self.directory)
+    }
+
+    fn deliver_traps(&mut self) -> Result<(), PollerError> {
+        if self.connection.is_some()
+            && self.state.clock.is_synchronized()
+            && let Some(message) = self.traps.next_message(&self.state.clock).map_err(self.traps_error())?
+        {
+            self.send(&message);
+        }
+        Ok(())
     }
 
     /// Sends buffered results, once their times can be corrected.
@@ -337,7 +408,8 @@ impl<'a> Engine<'a> {
     fn handle_event(&mut self, event: Event) -> Result<(), PollerError> {
         match event {
             Event::Connected(outgoing) => {
-                let (delivery, requests) = (Delivery::default(), JoinSet::new());
+                let (delivery, requests) = (Delivery::default(), Requests::default());
+                self.traps.restart();
                 self.connection = Some(Connection { outgoing, delivery, is_replaying: false, requests });
                 let (release, check_types) = (env!("CARGO_PKG_VERSION").to_owned(), check_types(self.config));
                 self.send(&FromPoller::Hello { version: VERSION, release, check_types });
@@ -363,8 +435,7 @@ impl<'a> Engine<'a> {
             ToPoller::Cluster(cluster) if cluster == self.identity.cluster => {}
             ToPoller::Cluster(cluster) => {
                 self.cluster.send_replace(cluster.clone());
-                self.identity.cluster = cluster;
-                self.directory.write_json(IDENTITY, &self.identity)?;
+                (self.identity.cluster, self.is_identity_changed) = (cluster, true);
             }
             ToPoller::Time { sent_at_ms, cluster_ms } => self.synchronize(cluster_ms, sent_at_ms)?,
             ToPoller::Shards(shards) => {
@@ -392,7 +463,21 @@ impl<'a> Engine<'a> {
                     self.send(&FromPoller::Repeated(declined));
                 }
             }
-            ToPoller::Request(number, payload) => self.start_request(number, payload),
+            ToPoller::Request(number, payload) => {
+                if let Some(Connection { requests, outgoing, .. }) = &mut self.connection
+                    && let Err(refusal) =
+                        requests.start(number, &payload, self.runner.prober().clone(), outgoing.clone())
+                {
+                    self.send(&refusal);
+                }
+            }
+            ToPoller::RequestEnded(number) => {
+                self.connection.iter_mut().for_each(|one| one.requests.stop(number));
+            }
+            ToPoller::DatagramsProcessed(replies) => {
+                self.traps.finish(replies).map_err(self.traps_error())?;
+                self.deliver_traps()?;
+            }
         }
         Ok(())
     }
@@ -415,17 +500,5 @@ impl<'a> Engine<'a> {
             self.deliver()?;
         }
         Ok(())
-    }
-
-    fn start_request(&mut self, number: u64, payload: Vec<u8>) {
-        let Some(connection) = self.connection.as_mut().filter(|one| one.requests.len() < MAX_REQUESTS)
-        else {
-            let refusal = Prober::refuse("the poller is running too many tests and walks; try again later");
-            return self.send(&FromPoller::Response(number, refusal));
-        };
-        let prober = self.runner.prober().clone();
-        connection.requests.spawn(async move {
-            FromPoller::Response(number, Box::pin(prober.respond(&payload, MAX_MESSAGE_BYTES - 64)).await)
-        });
     }
 }

@@ -1,10 +1,12 @@
 //! The poller, which runs the checks of a remote site (docs/how-to/sites.md).
 //!
-//! It has no database, no part in Raft and no listening port. It gets its checks over one outgoing connection, and keeps them
+//! It has no database, no part in Raft and no port for the cluster. It gets its checks over one outgoing connection, and keeps them
 //! and their results on disk, so that it works on without the cluster, also after a restart.
 //!
 //! ```text
 //! link ── checks ──► assignments ──► runner ── results ──► buffer ──► delivery ──► link
+//!                             Tentacle server ── reports ──┘                        ▲
+//!                                   trap port ── datagrams ──► their own buffer ────┘
 //! ```
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -18,8 +20,12 @@ mod directory;
 mod engine;
 mod identity;
 mod link;
+mod reports;
+mod requests;
+mod traps;
 
 use directory::Directory;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +45,12 @@ pub struct Config {
     pub buffer_bytes: u64,
     /// The socket of a plugin server; `None` = the poller runs no plugins.
     pub plugin_socket: Option<PathBuf>,
+    /// The UDP address on which it receives traps, if any.
+    pub trap_listen: Option<SocketAddr>,
+    /// The TCP address on which it receives the reports of agents, if any.
+    pub tentacle_listen: Option<SocketAddr>,
+    /// The file with the password that those agents must send, if any.
+    pub tentacle_password_file: Option<PathBuf>,
 }
 
 /// The reason why a poller cannot run.
@@ -52,6 +64,9 @@ pub enum PollerError {
         /// What happened.
         why: String,
     },
+    /// A port cannot be used.
+    #[error("cannot listen on {0}: {1}; stop the program that uses this port, or choose another")]
+    Listen(SocketAddr, std::io::Error),
     /// Another process has locked the data directory.
     #[error("another poller is using {}; give each its own directory with --data", .0.display())]
     Locked(PathBuf),

@@ -18,6 +18,7 @@ const WIRE_VERSION_3: i32 = 3;
 const MAX_OID_BYTES: usize = 128 * 11;
 
 /// The settings, with the users' passwords converted to keys.
+#[derive(Clone)]
 #[expect(missing_debug_implementations, reason = "it holds keys")]
 pub struct Policy {
     pub(crate) settings: TrapReceiverSettings,

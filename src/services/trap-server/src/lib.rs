@@ -12,11 +12,13 @@ mod counters;
 mod decoder;
 mod delivery;
 pub mod example;
+mod forwarding;
 pub mod protocol;
 mod queue;
 mod receiver;
 mod rejection;
 mod replay;
+mod screen;
 mod socket;
 mod spool;
 mod state;
@@ -25,6 +27,8 @@ mod usm;
 mod variable;
 
 pub use decoder::{Decoder, Notification, Policy};
+pub use forwarding::{Forwarder, SiteReceiver};
+pub use screen::discard_filtered;
 pub use usm::Refusal;
 
 use receiver::Receiver;

@@ -1,14 +1,12 @@
 //! The thread that reads datagrams and queues the accepted traps. It never waits for the worker or the disk.
 
 use crate::Config;
-use crate::decoder::{Decoder, Notification};
+use crate::decoder::Notification;
 use crate::queue::FairQueue;
+use crate::screen::{Screen, Verdict};
 use crate::socket::{Datagram, MAX_DATAGRAM_BYTES, TrapSocket};
 use crate::state::{Acknowledgement, PendingTrap, SharedState};
-use crate::storm::StormGuard;
-use crate::usm::Refusal;
 use crate::variable;
-use elpis_monitor::trap::TrustedRelays;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,9 +24,7 @@ pub(crate) struct Receiver {
     listen: SocketAddr,
     socket: Option<Arc<TrapSocket>>,
     state: Arc<SharedState>,
-    decoder: Decoder,
-    storms: StormGuard,
-    relays: TrustedRelays,
+    screen: Screen,
     has_settings: bool,
     /// Datagrams that arrived before the first settings, with their receive times. They stay in memory, because they
     /// contain communities.
@@ -43,9 +39,7 @@ impl Receiver {
             listen: config.listen,
             socket: None,
             state,
-            decoder: Decoder::new().map_err(io::Error::other)?,
-            storms: StormGuard::default(),
-            relays: TrustedRelays::default(),
+            screen: Screen::new().map_err(io::Error::other)?,
             has_settings: false,
             unchecked: FairQueue::new(config.queue_bytes / 2),
             kernel_drops: 0,
@@ -74,7 +68,7 @@ impl Receiver {
             }
             if last_sweep.elapsed() >= SWEEP_INTERVAL {
                 last_sweep = Instant::now();
-                let storms = self.storms.sweep(self.state.now_ms());
+                let storms = self.screen.storms.sweep(self.state.now_ms());
                 self.state.counters().add_storms(storms);
             }
         }
@@ -105,9 +99,7 @@ impl Receiver {
 
     fn apply_settings(&mut self) {
         let Some(policy) = self.state.new_policy().take() else { return };
-        self.storms.configure(policy.settings.storm_limit, policy.settings.storm_window_s);
-        self.relays.clone_from(&policy.settings.trusted_relays);
-        self.decoder.configure(policy);
+        self.screen.configure(policy);
         self.has_settings = true;
     }
 
@@ -127,45 +119,20 @@ impl Receiver {
     }
 
     fn process(&mut self, socket: &Arc<TrapSocket>, datagram: &Datagram, received_ms: i64) {
-        let (route, mut source) = (datagram.route, datagram.route.source());
-        let Notification { mut trap, response } = match self.decoder.decode(
-            &datagram.data,
-            source,
-            received_ms,
-        ) {
-            Ok(notification) => notification,
-            Err(Refusal { reason, report }) => {
-                if let Some(report) = report {
-                    socket.reply(&route, &report);
-                }
-                if let Some(reason) = reason {
-                    let should_log = self.state.counters().reject(source, reason, received_ms);
-                    if should_log {
-                        let reason = reason.name();
-                        tracing::warn!(%source, reason, "rejected a datagram; others are only counted for a minute");
-                    }
-                }
-                return;
-            }
-        };
-        // The storm of one device must not silence the others behind its relay.
-        while let Some(device) = trap.named_device().filter(|_| self.relays.contains(&trap.source)) {
-            trap.attribute_to(device);
-            source = device;
-        }
-        // Only valid traps count, so that forged datagrams cannot silence a device.
-        if !self.storms.admit(source, received_ms) {
-            self.state.counters().statistics.storm_dropped += 1;
-            return;
-        }
+        let route = datagram.route;
+        let received = (&datagram.data, route.source(), received_ms);
+        let (Notification { trap, response }, source) =
+            match self.screen.examine(received, || self.state.counters()) {
+                Verdict::Accepted(notification, source) => (*notification, source),
+                Verdict::Dropped(None) => return,
+                Verdict::Dropped(Some(report)) => return socket.reply(&route, &report),
+            };
         let texts = trap.variables.iter().map(variable::size);
         let bytes = TRAP_OVERHEAD_BYTES + trap.oid.len() + texts.sum::<usize>();
         let bytes = bytes + response.as_ref().map_or(0, |data| data.len());
         let acknowledgement = response.map(|data| Acknowledgement { socket: socket.clone(), route, data });
         let lost = self.state.queue().push(source, PendingTrap { trap, acknowledgement }, bytes);
         self.state.arrival.notify_one();
-        let statistics = &mut self.state.counters().statistics;
-        statistics.received += 1;
-        statistics.lost += lost;
+        self.state.counters().statistics.lost += lost;
     }
 }

@@ -2,22 +2,23 @@
 //! and records its statistics. Runs on every node.
 
 use crate::job::JobError;
-use elpis_monitor::trap::{Trap, TrapFilter, TrapReceiverSettings, engine_id, is_filtered};
+use elpis_monitor::trap::{Trap, TrapFilter, TrapReceiverSettings, engine_id};
 use elpis_node_api::NodeClient;
 use elpis_store::traps::{ReportedRelays, TrapNodeUpdate};
 use elpis_store::{Store, Writer};
 use elpis_tasks::{Cached, Tasks};
+use elpis_trap_server::discard_filtered;
 use elpis_trap_server::protocol::{Connection, REQUEST_TIMEOUT, Report, Request, Response, socket_path};
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// Database connections of the intake: one for traps, and one for settings and statistics.
 pub(crate) const DATABASE_CONNECTIONS: u32 = 2;
@@ -141,7 +142,7 @@ impl Intake {
             self.settings.lock().await.get(store.trap_receiver_settings()).await?.trusted_relays.clone();
         let (writer, now) = (self.writer(store).await?, self.link.cluster_now_ms().div_euclid(1000));
         let mut reported = self.reported_relays.lock().await;
-        Ok(store.attribute_relayed_traps(&writer, &relays, &mut reported, traps, now).await?)
+        Ok(store.attribute_relayed_traps(&writer, &relays, &mut reported, ("", traps), now).await?)
     }
 
     async fn apply_filters(&self, store: &Store, traps: Vec<Trap>) -> Result<Vec<Trap>, JobError> {
@@ -149,40 +150,6 @@ impl Intake {
         let filters = self.filters.lock().await.get(read).await?.clone();
         // Slow patterns must not stall the worker's other tasks.
         let deadline = Instant::now() + FILTER_TIMEOUT;
-        Ok(tokio::task::spawn_blocking(move || discard_filtered(&filters, traps, deadline)).await?)
-    }
-}
-
-/// Returns the traps that no filter discards, including all that are not examined by the deadline.
-fn discard_filtered(filters: &[TrapFilter], mut traps: Vec<Trap>, deadline: Instant) -> Vec<Trap> {
-    let mut count = 0_u64;
-    traps.retain(|trap| {
-        let is_late = Instant::now() >= deadline;
-        count += u64::from(is_late);
-        is_late || !is_filtered(filters, trap)
-    });
-    if count > 0 {
-        tracing::warn!(
-            count,
-            "storing traps unfiltered, because the trap filters are too slow; simplify them"
-        );
-    }
-    traps
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use elpis_monitor::Pattern;
-
-    #[test]
-    fn traps_are_not_filtered_after_the_deadline() {
-        let filters =
-            [TrapFilter { pattern: Pattern::case_insensitive("lab".to_owned()), ..TrapFilter::default() }];
-        let remaining = |time: Duration| {
-            let traps = vec![Trap { source: "lab".to_owned(), ..Trap::default() }];
-            discard_filtered(&filters, traps, Instant::now() + time).len()
-        };
-        assert_eq!((remaining(Duration::from_secs(600)), remaining(Duration::ZERO)), (0, 1));
+        Ok(tokio::task::spawn_blocking(move || discard_filtered(&filters, "", traps, deadline)).await?)
     }
 }

@@ -30,13 +30,14 @@ statements! {
 
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
-        ("tsite", &[(Worker, "S"), (Console, "SIUD")]),
+        ("tsite", &[(Data, "S"), (Worker, "S"), (Console, "SIUD")]),
         ("tgroup_site", &[(Data, "S"), (Worker, "S"), (Console, "SID")]),
         ("tpoller", &[(Worker, "S"), (Console, "SIUD")]),
     ],
     statements: by_role! {
-        Data: assignment::GROUP_SITES;
-        Worker: SITES, assignment::GROUP_SITES, assignment::OWN_SITES, assignment::GROUP_SIZES, pollers::POLLERS;
+        Data: assignment::GROUP_SITES, assignment::SHARE_SITES, assignment::PLACE_NEW;
+        Worker: SITES, assignment::GROUP_SITES, assignment::OWN_SITES, assignment::GROUP_SIZES, assignment::PLACE_NEW,
+            pollers::POLLERS;
         Console: STATEMENTS, assignment::STATEMENTS, commands::STATEMENTS, pollers::STATEMENTS;
     },
     cascade: Some(|c, change| Box::pin(follow(c, change))),
@@ -115,6 +116,7 @@ impl ScopedStore {
         Store, |store| store;
         sites() -> Result<Vec<SiteRow>, StoreError>;
         site_agent_counts() -> Result<HashMap<String, u64>, StoreError>;
+        sites_of_agents(agents: &[(AgentId, GroupId)]) -> Result<Vec<String>, StoreError>;
         group_site(group: GroupId) -> Result<String, StoreError>;
         agent_site(agent: AgentId) -> Result<String, StoreError>;
     }

@@ -65,6 +65,13 @@ async fn cascade(c: &mut MySqlConnection, change: Cascade<'_>) -> Result<(), TxA
             return Err(crate::credentials::in_use(name, tasks.len() as u64, "discovery task", &tasks));
         }
     }
+    if let Cascade::SiteDeleted(name) = change
+        && let Some(task) = commands::task_in_site(c, name).await?
+    {
+        let text =
+            format!("site {name} was not deleted: the discovery task {task} scans it; delete that first");
+        return Err(crate::StoreError::Conflict(text).into());
+    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Adds checks that must run in a given site.
+//! Adds checks that must run in a given site, and finds the agents for which its pollers may report.
 
 use super::checks::{AddChecks, NewCheck, read_checks};
 use crate::admin::sites::assignment::{require_assignable, sites_of};
@@ -6,9 +6,10 @@ use crate::admin::sites::{find_site, read_all};
 use crate::db::agent_overrides;
 use crate::db::changes::write::record_change;
 use crate::db::command::{GroupTargets, json_ids};
+use crate::db::pool::read;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::create::agents_by_name;
-use crate::{Applied, AuditAction, AuditChange, Command, StoreError};
+use crate::{Applied, AuditAction, AuditChange, Command, Store, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::site::selected_by;
 use elpis_monitor::{Agent, Module};
@@ -93,5 +94,23 @@ impl Command for AddSiteChecks<'_> {
         agent_overrides::write(c, &rows).await?;
         record_change(c, placed.iter().map(|(agent, _)| agent)).await?;
         Ok(applied)
+    }
+}
+
+impl Store {
+    /// Returns those of these names whose agents exist and are in a site, whatever the scope is.
+    #[boxed]
+    pub async fn agent_names_in_site(&self, names: &[&str], site: &str) -> Result<Vec<String>, StoreError> {
+        read!(self, "reading the agents of a site", |c| {
+            let agents = Vec::from_iter(agents_by_name(c, names).await?);
+            let sites =
+                sites_of(c, &Vec::from_iter(agents.iter().map(|(_, agent)| (agent.id, agent.group)))).await?;
+            Ok(agents
+                .into_iter()
+                .zip(sites)
+                .filter(|(_, own)| own == site)
+                .map(|((name, _), _)| name)
+                .collect())
+        })
     }
 }

@@ -71,6 +71,8 @@ pub(crate) enum Cascade<'a> {
         now: i64,
     },
     GroupDeleted(GroupId),
+    /// The site with this name is about to be deleted.
+    SiteDeleted(&'a str),
     /// A group has a new parent.
     GroupMoved,
     /// The user with this name was deleted or has lost all roles.

@@ -37,20 +37,20 @@ pub(crate) const ENTITY: Entity = Entity {
     grants: &[
         ("talert_snmp", &[(Worker, "S"), (Console, "SIUD")]),
         ("tsnmp_filter", &[(Worker, "S"), (Console, "SIUD")]),
-        ("ttrap", &[(Worker, "SIUD"), (Console, "SUD")]),
+        ("ttrap", &[(Worker, "SIUD"), (Console, "SIUD")]),
         ("ttrap_alert", &[(Worker, "SIUD")]),
-        ("ttrap_node", &[(Worker, "SIUD"), (Console, "S")]),
+        ("ttrap_node", &[(Worker, "SIUD"), (Console, "SIU")]),
         ("ttrap_receiver", &[(Worker, "S"), (Console, "SIU")]),
         ("ttrap_source", &[(Worker, "SIUD"), (Console, "SIUD")]),
         ("ttrap_update", &[(Worker, "SID"), (Console, "I")]),
         ("ttrap_user", &[(Worker, "S"), (Console, "SIUD")]),
     ],
     statements: by_role! {
-        Worker: config::STATEMENTS, evaluation::STATEMENTS, insert::STATEMENTS, retention::STATEMENTS,
-            list::ID_RANGE, insert::TRAPS, insert::TRAPS_WITH_BYTES, evaluation::ALERTS, evaluation::UPDATES;
-        Console: config::STATEMENTS, clear::STATEMENTS, commands::STATEMENTS, list::STATEMENTS, insert::NODES,
-            list::sql_texts();
-        Worker | Console: sources::STATEMENTS, sources::SAVE;
+        Worker: config::STATEMENTS, evaluation::STATEMENTS, retention::STATEMENTS,
+            list::ID_RANGE, evaluation::ALERTS, evaluation::UPDATES;
+        Console: config::STATEMENTS, clear::STATEMENTS, commands::STATEMENTS, list::STATEMENTS, list::sql_texts();
+        Worker | Console: sources::STATEMENTS, sources::SAVE, insert::STATEMENTS, insert::TRAPS,
+            insert::TRAPS_WITH_BYTES;
     },
     ..Entity::EMPTY
 };

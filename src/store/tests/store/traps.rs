@@ -262,7 +262,10 @@ async fn an_unlisted_relay_reaches_another_agent_only_with_an_event() {
         let variables = vec![TrapVariable { oid, value_type, value: device.into(), bytes: String::new() }];
         let mut traps = [Trap { variables, ..trap(1, sender) }];
         let trusted = TrustedRelays::try_from(relays.to_owned()).unwrap();
-        f.store.attribute_relayed_traps(&f.writer, &trusted, &mut reported, &mut traps, NOW).await.unwrap();
+        f.store
+            .attribute_relayed_traps(&f.writer, &trusted, &mut reported, ("", &mut traps), NOW)
+            .await
+            .unwrap();
         assert_eq!(traps[0].source, source, "{sender} for {device}, trusting {relays:?}");
     }
     let events =

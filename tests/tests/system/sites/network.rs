@@ -110,12 +110,17 @@ pub(super) struct Poller {
 
 impl Poller {
     pub(super) fn start(dev: &DevCluster, link: &Link, token: &str, name: &str) -> Poller {
+        let mut command = Command::new(program());
+        command.args(["poller", "--server", &dev.address("CONSOLE", "n1")]);
+        command.env_clear().env("HTTPS_PROXY", format!("http://127.0.0.1:{}", link.port));
+        Poller::spawn(dev, command, token, name)
+    }
+
+    /// Completes and runs a command that ends with `poller --server ADDRESS` or further options.
+    pub(super) fn spawn(dev: &DevCluster, mut command: Command, token: &str, name: &str) -> Poller {
         let (data, token_file) = (dev.dir().join(name), dev.dir().join(format!("{name}.token")));
         std::fs::write(&token_file, format!("{token}\r\n")).unwrap();
-        let mut command = Command::new(program());
-        command.args(["poller", "--name", name, "--server", &dev.address("CONSOLE", "n1")]);
-        command.arg("--enroll-token-file").arg(token_file).arg("--data").arg(&data);
-        command.env_clear().env("HTTPS_PROXY", format!("http://127.0.0.1:{}", link.port));
+        command.args(["--name", name, "--enroll-token-file"]).arg(token_file).arg("--data").arg(&data);
         Poller { data, process: command.spawn().unwrap(), command }
     }
 

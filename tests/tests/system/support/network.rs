@@ -23,7 +23,7 @@ pub(crate) fn run(command: &mut Command) -> String {
     stdout.into_owned()
 }
 
-fn ip(arguments: &str) {
+pub(crate) fn ip(arguments: &str) {
     run(Command::new("ip").args(arguments.split(' ')));
 }
 
@@ -34,10 +34,14 @@ fn command_in(namespace: &str, program: impl AsRef<OsStr>) -> Command {
 }
 
 /// A network namespace, which is deleted on drop.
-struct Namespace(String);
+pub(crate) struct Namespace(pub(crate) String);
 
 impl Namespace {
-    fn create(side: &str) -> Namespace {
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        command_in(&self.0, program)
+    }
+
+    pub(crate) fn create(side: &str) -> Namespace {
         let name = format!("elpis-{}-{side}", std::process::id());
         ip(&format!("netns add {name}"));
         Namespace(name)

@@ -29,6 +29,11 @@ pub(super) fn probe_fields() -> Vec<Field> {
             Text,
             "TCP ports to try, such as 22,8000-8010 or none; empty = those of common services",
         ),
+        body(
+            "site",
+            Text,
+            "Site whose pollers probe the host, and which gets its agent; empty = that of the agent or group",
+        ),
     ]
 }
 

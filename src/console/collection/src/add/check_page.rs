@@ -8,6 +8,7 @@ use crate::checks::{TEST, test_run};
 use crate::held_secrets;
 use crate::mibs::names::OidResolver;
 use crate::placement;
+use crate::sites::vantage;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use elpis_api::checks::{AddCheckRequest, CheckTest};
@@ -20,6 +21,7 @@ use elpis_console_core::ui::{ErrorPage, url_encode};
 use elpis_i18n::{html, localize, tr};
 use elpis_monitor::check::definition;
 use elpis_monitor::setting::Invalid;
+use elpis_monitor::site::qualify;
 use elpis_monitor::stored_text::localize_remark;
 use elpis_monitor::{Module, ModuleId, SettingValues, ValueKind};
 use elpis_store::ScopedStore;
@@ -53,23 +55,29 @@ pub(super) async fn show_empty(view: &View, kind: &str, agent: &str) -> Result<R
 }
 
 /// Shows the fields for a URL or a port, with a proposed group and the result of a test run.
-pub(super) async fn show_tested(view: &View, line: &str) -> Result<Response, ApiError> {
+pub(super) async fn show_tested(view: &View, line: &str, site: &str) -> Result<Response, ApiError> {
     let (store, mut form) = (view.store()?, FormState::default());
     let module = definition::parse(line, None, 0).map_err(|why| Invalid::field("target", why))?;
     check_fields::edit_as_fields(&mut form, line, &module);
     let host = module.check.map(|check| check.target).unwrap_or_default();
     let (groups, agents) =
         (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
-    let known: Vec<_> = agents
+    let same: Vec<_> = agents
         .iter()
         .filter(|row| {
             placement::is_same_host(&row.agent.address, &host) && view.may_in(&TEST, row.agent.group)
         })
         .collect();
+    let sites = store
+        .sites_of_agents(&Vec::from_iter(same.iter().map(|row| (row.agent.id, row.agent.group))))
+        .await?;
+    let known =
+        Vec::from_iter(same.into_iter().zip(sites).filter(|(_, own)| own == site).map(|(row, _)| row));
+    form.set("site", site);
     if let [row] = known[..] {
         form.set("agent", &row.agent.name);
         form.set("group", &row.group);
-    } else {
+    } else if site.is_empty() {
         let usual = if form.get("type") == URL { "Web" } else { "Servers" };
         form.set("agent", &host);
         form.set("group", placement::propose(&groups, &agents, &host, usual));
@@ -77,9 +85,10 @@ pub(super) async fn show_tested(view: &View, line: &str) -> Result<Response, Api
     let request = AddCheckRequest {
         check: line.to_owned(),
         agent: optional(&form, "agent"),
+        site: optional(&form, "site"),
         ..AddCheckRequest::default()
     };
-    let outcome = Box::pin(test(view, &parse_requests(&store, vec![request]).await?, "")).await?;
+    let outcome = Box::pin(test(view, &parse_requests(&store, vec![request]).await?, (site, ""))).await?;
     show(view, form, outcome).await
 }
 
@@ -106,7 +115,7 @@ pub(super) async fn submit(
         (_, parsed) => {
             match Box::pin(read_checks(&store, &mut form, parsed.map(|(request, _)| request))).await {
                 Ok(checks) if view.caller.performs(&TEST) => {
-                    outcome = Box::pin(test(&view, &checks, form.get("group"))).await;
+                    outcome = Box::pin(test(&view, &checks, (form.get("site"), form.get("group")))).await;
                 }
                 Ok(checks) => match Box::pin(add(&view, &form, &checks)).await {
                     Ok(response) => return Ok(response),
@@ -172,8 +181,12 @@ async fn read_checks(
     let interval_s =
         optional(form, "interval").and_then(|_| form.duration("interval", 1..=definition::MAX_INTERVAL_S));
     let request = request.ok().filter(|_| form.is_valid()).ok_or_else(|| ApiError::bad_request(""))?;
-    let request =
-        AddCheckRequest { agent: optional(form, "agent"), interval_s: interval_s.into(), ..request };
+    let request = AddCheckRequest {
+        agent: optional(form, "agent"),
+        site: optional(form, "site"),
+        interval_s: interval_s.into(),
+        ..request
+    };
     // The definition is valid, so only its agent can be wrong.
     let (mut checks, missing) =
         parse_requests(store, vec![request]).await.map_err(|error| match error.status.is_client_error() {
@@ -192,7 +205,9 @@ async fn add(view: &View, form: &FormState, checks: &ParsedChecks) -> Result<Res
         let why = "no agent has this name; correct it, or select Add check again to create the agent";
         return Err(ApiError::field("agent", why).with_status(StatusCode::CONFLICT));
     }
-    let added = add_parsed(&view.caller, checks, (form.get("group"), "")).await?;
+    let added =
+        add_parsed(&view.caller, checks, (form.get("group"), &vantage::parse(Some(form.get("site")))?))
+            .await?;
     if added.new && !added.url.is_empty() {
         crate::push::page::url_page(view, ModuleId(added.id), &added.url).await
     } else if added.new || !added.also_added.is_empty() {
@@ -214,10 +229,14 @@ fn summary(module: &Module, test: &CheckTest) -> String {
 }
 
 /// Runs a check and, if it succeeds, those that accompany it.
-async fn test(view: &View, (checks, missing): &ParsedChecks, group: &str) -> Result<Html, ApiError> {
+async fn test(
+    view: &View,
+    (checks, missing): &ParsedChecks,
+    (site, group): (&str, &str),
+) -> Result<Html, ApiError> {
     let (caller, mut companions) = (view.caller.for_operation(&TEST)?, Vec::new());
     let agent = checks.first().and_then(|new| new.agent.as_deref()).unwrap_or_default();
-    let site = crate::sites::vantage::site_of_form(&caller, agent, group).await?;
+    let site = vantage::site_of_form(&caller, site, agent, group).await?;
     let test = test_run::run_parsed(&caller, checks.first(), missing, &site).await?;
     if test.status == "normal" {
         for new in checks.iter().skip(1) {
@@ -255,11 +274,15 @@ async fn consequences(
         Err(_) => Vec::new(),
     };
     let (key, agents) = (optional(form, "agent"), AgentIndex::new(store.agent_names().await?));
-    let name = match (key.clone(), modules.first()) {
-        (key, Some(module)) => agents.resolve_for(key, module),
-        (Some(key), None) => agents.resolve(key),
-        (None, None) => return Ok(html! {}),
-    };
+    let target = modules.first().and_then(|module| module.check.as_ref()).map(|check| check.target.as_str());
+    let in_site = optional(form, "site").zip(target.filter(|target| !matches!(*target, "" | "auto")));
+    let name =
+        match (key.clone().or_else(|| in_site.map(|(site, target)| qualify(target, &site))), modules.first())
+        {
+            (key, Some(module)) => agents.resolve_for(key, module),
+            (Some(key), None) => agents.resolve(key),
+            (None, None) => return Ok(html! {}),
+        };
     let name = match name {
         Ok(name) => name,
         Err(error) => {
@@ -300,6 +323,9 @@ async fn render(view: &View, mut form: FormState, outcome: Html) -> Result<Respo
     } else {
         tr("Leave empty for the agent's interval.")
     };
+    let site =
+        vantage::field(view, &form, tr("Its pollers run the check. A new agent joins the site's group."))
+            .await?;
     let fields = html! {
         div #check-test role="status" { (outcome) }
         section.panel {
@@ -310,6 +336,7 @@ async fn render(view: &View, mut form: FormState, outcome: Html) -> Result<Respo
                     (placement::field(&form, &groups))
                     (form.field("name", tr("Name of the check")).hint(name_hint).text())
                     (form.field("interval", tr("Interval")).hint(interval_hint).duration())
+                    @if !is_push { (site) }
                 }
                 (preview_region("notified", &consequences))
                 div.tools {

@@ -11,6 +11,7 @@ use elpis_discovery::DeviceType;
 use elpis_monitor::check::definition;
 use elpis_monitor::format::group_name_for;
 use elpis_monitor::setting::Invalid;
+use elpis_monitor::site::qualify;
 use elpis_monitor::{Agent, Module, SettingValues, normalize_name};
 use elpis_store::discovery::AddHost;
 use elpis_store::{CommandResult, NewCheck};
@@ -43,9 +44,10 @@ fn is_agent_of(agent: &Agent, host: &ProbedHost, policies: &Policies) -> bool {
             .is_none_or(|(new, old)| new == old)
 }
 
-/// Returns the built-in group for this kind of host.
-pub(super) fn usual_group(host: &ProbedHost) -> &'static str {
+/// Returns the group of the host's site, or else the built-in one for this kind of host.
+pub(super) fn usual_group(host: &ProbedHost) -> &str {
     match host.device.device_type {
+        _ if !host.site_group.is_empty() => &host.site_group,
         DeviceType::Router | DeviceType::Switch | DeviceType::AccessPoint => "Network",
         DeviceType::Firewall => "Firewalls",
         DeviceType::Linux | DeviceType::Windows => "Servers",
@@ -63,13 +65,16 @@ pub(super) async fn propose<'a>(
         (placement::writable_groups(caller, &store).await?, store.agents(caller.now()).await?);
     let has_name = |text: &str| text.parse::<IpAddr>().is_err();
     let is_own_name_better = !has_name(address) || (device.snmp.is_some() && has_name(&device.name));
-    let mut agent = if is_own_name_better { &device.name } else { address }.clone();
+    let mut agent = qualify(if is_own_name_better { &device.name } else { address }, &host.site);
     let policies = Policies::load(caller, &store).await?;
-    let known: Vec<String> = agents
-        .iter()
-        .filter(|row| is_agent_of(&row.agent, host, &policies))
-        .map(|row| row.agent.name.clone())
-        .collect();
+    let same = Vec::from_iter(
+        agents.iter().map(|row| &row.agent).filter(|agent| is_agent_of(agent, host, &policies)),
+    );
+    let sites =
+        store.sites_of_agents(&Vec::from_iter(same.iter().map(|agent| (agent.id, agent.group)))).await?;
+    let known = Vec::from_iter(
+        same.iter().zip(sites).filter(|(_, site)| *site == host.site).map(|(agent, _)| agent.name.clone()),
+    );
     let port = host.variables.get("snmp_port").filter(|port| *port != "161");
     match &known[..] {
         _ if known.contains(&agent) => {}
@@ -86,6 +91,8 @@ pub(super) async fn propose<'a>(
     }
     let group = match agents.iter().find(|row| row.agent.name == agent) {
         Some(row) => row.group.clone(),
+        // The neighbours of an address in a site are not those in the cluster's network.
+        None if !host.site.is_empty() => placement::propose(&groups, &[], address, usual_group(host)),
         None => placement::propose(&groups, &agents, address, usual_group(host)),
     };
     Ok((
@@ -168,6 +175,7 @@ pub(super) async fn add(
         name: name.clone(),
         address: host.address.clone(),
         group: group.name.clone(),
+        site: Some(host.site.clone()),
         system: Some((host.device.device_type.operating_system(), version)),
         credential,
         checks: &checks,

@@ -1,21 +1,24 @@
-//! Probes one host with discovery's scanner. As with a test run, the console contacts the host itself.
+//! Probes one host with discovery's scanner. As with a test run, the console or a poller contacts the host.
 
 use super::target::parse_endpoint;
 use crate::checks::community::{UNSAVED, parse_community};
 use crate::checks::test_run::acquire_permit;
+use crate::sites::vantage;
 use axum::http::StatusCode;
 use elpis_console_admin::credentials;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
 use elpis_console_core::ui::form::FormState;
-use elpis_discovery::{Device, Ports, ScanOptions, SnmpCredential, Targets, scan};
+use elpis_discovery::{Device, Ports, ScanOptions, SnmpCredential, Targets, scan, scan_in_site};
 use elpis_i18n::{localize, tr, trn};
 use elpis_monitor::format::ellipsize;
 use elpis_monitor::setting::Invalid;
+use elpis_monitor::site::qualify;
 use elpis_monitor::{Check, Module, SettingValues};
-use elpis_probe::{Limits, ProbeRequest, Prober, credential_refusal};
+use elpis_probe::{ProbeRequest, Vantage, credential_refusal};
 use elpis_store::credentials::{Credential, CredentialSet, is_only_references};
 use elpis_store::discovery::SnmpAccess;
+use elpis_store::sites::find_site;
 use elpis_templates::{Host, Table, Template};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,6 +35,10 @@ const MAX_ROW_NAMES_CHARS: usize = 200;
 pub(super) struct ProbedHost {
     /// The host name or address that was entered.
     pub(super) address: String,
+    /// The site in which it was probed; empty = none.
+    pub(super) site: String,
+    /// The name of that site's group; empty = none.
+    pub(super) site_group: String,
     pub(super) device: Device,
     pub(super) templates: Vec<ProbedTemplate>,
     /// The templates' variables for SNMP access.
@@ -70,6 +77,14 @@ async fn resolve(host: &str) -> Result<IpAddr, ApiError> {
 /// Probes the host that `input` describes with the fields of [`super::api::probe_fields`].
 pub(super) async fn run(caller: &Caller, input: &FormState) -> Result<ProbedHost, ApiError> {
     let (address, port) = parse_endpoint(input.get("target")).map_err(|why| invalid("target", why))?;
+    let site =
+        vantage::site_of_form(caller, input.get("site"), input.get("agent"), input.get("group")).await?;
+    if !site.is_empty() && address.parse::<IpAddr>().is_err() {
+        return Err(invalid(
+            "target",
+            "the cluster cannot resolve the names in a site; enter the host's IP address",
+        ));
+    }
     let (access, community) = match (input.get("snmp_credential"), input.get("community")) {
         (stored, "") => (stored, None),
         // Other forms take a reference in this field.
@@ -78,7 +93,7 @@ pub(super) async fn run(caller: &Caller, input: &FormState) -> Result<ProbedHost
         }
         ("", secret) => {
             caller.for_operation(&credentials::ADD)?;
-            (UNSAVED, Some(parse_community(secret, &address)?))
+            (UNSAVED, Some(parse_community(secret, &qualify(&address, &site))?))
         }
         _ => return Err(invalid("community", "enter a community or choose a stored credential, not both")),
     };
@@ -106,19 +121,20 @@ pub(super) async fn run(caller: &Caller, input: &FormState) -> Result<ProbedHost
         (None, None) => (CredentialSet::default(), String::new()),
     };
     if let Some((check, _)) = attempts.first()
-        && let Some(why) = credential_refusal(&secrets.resolve(check, &address))
+        && let Some(why) = credential_refusal(&secrets.resolve_in(check, &address, &site))
     {
         return Err(invalid("snmp_credential", why));
     }
     let templates: Vec<Template> =
         store.templates().await?.into_iter().filter_map(|row| row.template.ok()).collect();
     let _permit = acquire_permit(caller.app())?;
-    caller.audit_local_change(&format!("probed {} (TCP ports: {ports}){used}", input.get("target"))).await?;
+    let (vantage, target) = (vantage::of(caller, &site), qualify(input.get("target"), &site));
+    caller.audit_local_change(&format!("probed {target} (TCP ports: {ports}){used}")).await?;
 
     let scanning = async {
         let targets = Targets::parse(&resolve(&address).await?.to_string(), "")
             .map_err(|why| invalid("target", why))?;
-        let (secrets, host) = (secrets.clone(), address.clone());
+        let (secrets, host, site) = (secrets.clone(), address.clone(), site.clone());
         let options = ScanOptions {
             ports,
             snmp: attempts
@@ -129,13 +145,17 @@ pub(super) async fn run(caller: &Caller, input: &FormState) -> Result<ProbedHost
             // Allowed targets are compared with the host as it was entered, which is what its checks will use.
             resolve_credentials: Arc::new(move |check: &Check, target: &str| Check {
                 target: target.to_owned(),
-                ..secrets.resolve(&Check { target: host.clone(), ..check.clone() }, &host)
+                ..secrets.resolve_in(&Check { target: host.clone(), ..check.clone() }, &host, &site)
             }),
             templates: templates.clone(),
             traceroute: false,
             ..ScanOptions::new(targets)
         };
-        scan(&options, &|_| {}).await.map_err(|why| invalid("target", why))
+        let result = match &vantage {
+            Vantage::Here(_) => scan(&options, &|_| {}).await,
+            Vantage::Site(site) => scan_in_site(site, &options, &|_| {}).await,
+        };
+        result.map_err(|why| invalid("target", why))
     };
     let mut result = timeout(SCAN_TIMEOUT, Box::pin(scanning)).await.map_err(|_| {
         ApiError::new(
@@ -162,15 +182,28 @@ pub(super) async fn run(caller: &Caller, input: &FormState) -> Result<ProbedHost
         )
     })?;
     let warnings = [result.warnings, device.notes.clone()].concat();
-    let mut host = ProbedHost { address, device, templates: Vec::new(), variables, community, warnings };
-    host.templates = Box::pin(describe_templates(&host, &templates, &secrets)).await?;
+    let site_group = match site.as_str() {
+        "" => String::new(),
+        site => find_site(&store.sites().await?, site).map(|row| row.site.group.clone()).unwrap_or_default(),
+    };
+    let mut host = ProbedHost {
+        address,
+        site,
+        site_group,
+        device,
+        templates: Vec::new(),
+        variables,
+        community,
+        warnings,
+    };
+    host.templates = Box::pin(describe_templates(&host, &templates, (&secrets, &vantage))).await?;
     Ok(host)
 }
 
 async fn describe_templates(
     host: &ProbedHost,
     templates: &[Template],
-    secrets: &CredentialSet,
+    access: (&CredentialSet, &Vantage),
 ) -> Result<Vec<ProbedTemplate>, ApiError> {
     let (deadline, mut described) = (Instant::now() + TABLES_TIMEOUT, Vec::new());
     for template in templates {
@@ -189,7 +222,7 @@ async fn describe_templates(
             if !suggested.tables.contains(&table.name) {
                 continue;
             }
-            let summary = match read_table(host, (template, table), secrets, deadline).await {
+            let summary = match read_table(host, (template, table), access, deadline).await {
                 Ok(modules) if modules.is_empty() && table.is_optional => continue,
                 Ok(modules) => {
                     let summary = summarize(&modules);
@@ -212,17 +245,22 @@ async fn describe_templates(
 async fn read_table(
     host: &ProbedHost,
     (template, table): (&Template, &Table),
-    secrets: &CredentialSet,
+    (secrets, vantage): (&CredentialSet, &Vantage),
     deadline: Instant,
 ) -> Result<Vec<Module>, String> {
     let access = template.snmp_access(host.bindings(), &host.variables)?;
-    let check = secrets.resolve(access.check.as_ref().ok_or("the host has no address")?, &host.address);
-    // No lease is needed, because no sample is recorded.
-    let (prober, oids) = (Prober::new(Limits::default(), Arc::new(|| true)), table.oids());
+    let check = secrets.resolve_in(
+        access.check.as_ref().ok_or("the host has no address")?,
+        &host.address,
+        &host.site,
+    );
     let request = ProbeRequest { check: &check, kind: access.module_type, target: &host.address };
-    let walk = Box::pin(prober.walk_snmp(request, &oids, deadline.saturating_duration_since(Instant::now())))
-        .await
-        .map_err(|why| why.text)?;
+    let walk = Box::pin(vantage.walk_snmp(
+        request,
+        &table.oids(),
+        deadline.saturating_duration_since(Instant::now()),
+    ))
+    .await?;
     if let Some(why) = walk.errors.first() {
         return Err(why.clone());
     }

@@ -3,6 +3,7 @@
 use super::target::Target;
 use super::{PAGE, check_fields, check_page, host_page, probe};
 use crate::checks::line::endpoint;
+use crate::sites::vantage;
 use crate::{discovery, held_secrets};
 use axum::response::{IntoResponse, Response};
 use elpis_console_admin::credentials;
@@ -68,11 +69,12 @@ async fn next_step(view: &View, mut input: FormState) -> Result<Response, ApiErr
     input.set("snmp_credential", access);
     let has_options =
         ["community", "snmp_credential", "ports"].iter().any(|name| !input.get(name).is_empty());
-    let (text, mut form) = (input.get("target"), FormState::default());
+    let (text, site, mut form) = (input.get("target"), input.get("site"), FormState::default());
+    form.set("site", site);
     match Target::parse(text).map_err(|why| Invalid::field("target", why))? {
-        Target::Url(url) => check_page::show_tested(view, &url).await,
+        Target::Url(url) => check_page::show_tested(view, &url, site).await,
         Target::Host(host, Some(port)) if !has_options => {
-            check_page::show_tested(view, &endpoint(&host, &port.to_string())).await
+            check_page::show_tested(view, &endpoint(&host, &port.to_string()), site).await
         }
         Target::Host(..) => host_page::show(view, Box::pin(probe::run(&view.caller, &input)).await?).await,
         Target::Definition => {
@@ -119,9 +121,11 @@ pub(super) async fn render(view: &View, mut form: FormState) -> Result<Response,
         .filter(|row| !row.credential.is_private_key())
         .map(|row| row.credential.name.as_str())
         .collect();
+    let site = vantage::field(view, &form, tr("Its pollers contact the target.")).await?;
     let fields = html! {
         (form.field("target", tr("URL, host or network")).required()
             .hint(tr("For example https://shop.example/, 10.0.0.2, mail.example:25 or 10.0.0.0/24.")).text())
+        (site)
         @if view.may(&credentials::ADD) {
             (form.field("community", tr("SNMP community (optional)")).hint(tr("For a switch, router or other device. It is stored as a credential.")).secret())
         }

@@ -4,6 +4,7 @@ use super::task_page::breadcrumbs;
 use super::{NEW_PAGE, PAGE, page_url, service};
 use crate::held_secrets;
 use crate::placement::UNGROUPED;
+use crate::sites::vantage;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use elpis_console_admin::credentials;
@@ -16,6 +17,7 @@ use elpis_discovery::Targets;
 use elpis_i18n::{html, localize, tr};
 use elpis_monitor::SettingValues;
 use elpis_monitor::format::group_label;
+use elpis_monitor::site::qualify;
 use elpis_store::credentials::{AllowedTargets, SaveCredential, find_credential};
 use elpis_store::discovery::{SaveTask, TASK_SETTINGS, TaskSettings};
 use elpis_store::{SaveMode, StoreError};
@@ -25,7 +27,8 @@ use std::net::IpAddr;
 const COMMUNITY: &str = "community";
 const COMMUNITY_HINT: &str = "Optional. Identifies devices, their interfaces and their parents. It is stored as a named \
     credential, and sent to every address in this network.";
-const MORE_SETTINGS: [&str; 9] = [
+const MORE_SETTINGS: [&str; 10] = [
+    "site",
     "tags",
     "exclude",
     "ports",
@@ -117,14 +120,15 @@ fn covering_prefixes(mut addresses: &[IpAddr]) -> Vec<String> {
     prefixes
 }
 
-/// Returns a credential's allowed targets for a task's networks.
-fn allowed_targets(network: &str) -> Result<String, ApiError> {
+/// Returns a credential's allowed targets for a task's networks in a site.
+fn allowed_targets(network: &str, site: &str) -> Result<String, ApiError> {
     let targets = Targets::parse(network, "").map_err(|why| ApiError::field("network", why.to_string()))?;
-    Ok(match AllowedTargets::parse(network) {
-        Ok(_) => network.to_owned(),
+    let entries = match AllowedTargets::parse(network) {
+        Ok(parsed) => parsed.to_string(),
         // Allowed targets have no syntax for a range such as 10.0.0.5-20.
         Err(_) => covering_prefixes(targets.addresses()).join(", "),
-    })
+    };
+    Ok(Vec::from_iter(entries.split(", ").map(|entry| qualify(entry, site))).join(", "))
 }
 
 /// Adds a named credential for the entered community to the command.
@@ -139,9 +143,10 @@ async fn add_community(
     let mut names = (1..=stored.len() + 1).map(|number| format!("snmp-community-{number}"));
     let name = names.find(|name| find_credential(&stored, name).is_err()).unwrap_or_default();
     let task = command.values.get("name").map_or("", |name| name.trim());
+    let site = vantage::site_of_form(caller, form.get("site"), "", form.get("group")).await?;
     let values = [
         ("secret", secret.to_owned()),
-        ("targets", allowed_targets(form.get("network"))?),
+        ("targets", allowed_targets(form.get("network"), &site)?),
         ("group", form.get("group").to_owned()),
         ("description", format!("SNMP community of the discovery task {task}")),
     ];
@@ -223,12 +228,12 @@ mod tests {
 
     #[test]
     fn a_community_is_limited_to_the_entered_networks() {
-        assert_eq!(allowed_targets("10.0.0.0/24, 10.1.0.9").unwrap(), "10.0.0.0/24, 10.1.0.9");
+        assert_eq!(allowed_targets("10.0.0.0/24, 10.1.0.9", "a").unwrap(), "10.0.0.0/24@a, 10.1.0.9@a");
         assert_eq!(
-            allowed_targets("10.0.0.5-16").unwrap(),
+            allowed_targets("10.0.0.5-16", "").unwrap(),
             "10.0.0.5/32, 10.0.0.6/31, 10.0.0.8/29, 10.0.0.16/32"
         );
-        assert!(allowed_targets("*").is_err());
+        assert!(allowed_targets("*", "").is_err());
         assert_eq!(default_name("10.0.0.0/24, 10.1.0.9"), "10.0.0.0_24");
     }
 }

@@ -6,22 +6,29 @@ use elpis_source_api::Reading;
 use elpis_source_api::poller::WINDOW_BYTES;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 /// Maximum number of results in one message.
-const MAX_RESULTS: usize = 10_000;
+pub(super) const MAX_RESULTS: usize = 10_000;
+pub(super) const TOO_MANY_RESULTS: &str = "it has sent more results at once than allowed";
 
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
     /// The number of uncommitted results of each message, its size and its arrival.
     messages: HashMap<u64, (usize, usize, Instant)>,
-    /// The messages that have each module and slot.
+    /// The messages that have each module and slot. A report has module 0 and its hash.
     by_result: HashMap<(ModuleId, i64), VecDeque<u64>>,
     bytes: usize,
 }
 
 fn keys(readings: &[Reading]) -> impl Iterator<Item = (ModuleId, i64)> {
-    readings.iter().filter_map(Reading::check_result).map(|result| (result.module, result.slot))
+    readings.iter().filter_map(|reading| match reading {
+        Reading::File(file) => {
+            Some((ModuleId(0), BuildHasherDefault::<DefaultHasher>::default().hash_one(file).cast_signed()))
+        }
+        other => other.check_result().map(|result| (result.module, result.slot)),
+    })
 }
 
 impl Receipts {
@@ -32,8 +39,8 @@ impl Receipts {
         bytes: usize,
         readings: &[Reading],
     ) -> Result<(), &'static str> {
-        if self.bytes >= WINDOW_BYTES || readings.len() > MAX_RESULTS {
-            return Err("it has sent more results at once than allowed");
+        if self.bytes >= WINDOW_BYTES {
+            return Err(TOO_MANY_RESULTS);
         }
         let Entry::Vacant(message) = self.messages.entry(number) else {
             return Err("it has used the number of a message twice");

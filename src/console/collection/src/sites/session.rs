@@ -1,17 +1,21 @@
-//! The connection of one poller. The gateway is a source in its name, and trusts nothing that it sends: only results of checks
-//! are passed on, and the data servers accept them only for the agents of its site.
+//! The connection of one poller. The gateway is a source in its name, and trusts nothing that it sends: only results of checks,
+//! reports and traps are passed on, and the data servers accept them only for the agents of its site.
 
 use super::gateway::SessionConfig;
-use super::receipts::Receipts;
+use super::receipts::{MAX_RESULTS, Receipts, TOO_MANY_RESULTS};
+use super::replay::Replay;
+use super::report_names::ReportNames;
+use super::traps;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::pollers::EnrolledPoller;
 use elpis_monitor::MAX_SAMPLE_AGE_S;
 use elpis_monitor::check::CHECK_TYPES;
 use elpis_monitor::clock::TOLERANCE_S;
+use elpis_monitor::trap::{DatagramReply, ForwardedDatagram};
 use elpis_node_api::ClusterMap;
 use elpis_source_api::poller::{
-    FromPoller, HEARTBEAT_INTERVAL, Heartbeat, MAX_MESSAGE_BYTES, MAX_SILENCE, REPLAY_AFTER_S, SOURCE,
-    ToPoller, VERSION,
+    FromPoller, HEARTBEAT_INTERVAL, Heartbeat, MAX_DATAGRAMS, MAX_MESSAGE_BYTES, MAX_SILENCE, REPLAY_AFTER_S,
+    SOURCE, ToPoller, VERSION,
 };
 use elpis_source_api::{
     ConnectionId, Connections, FrameReader, Identity, PollerState, Reading, RepeatResult, SourceEvent,
@@ -24,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until, timeout};
 
 /// The rate at which a poller's messages are read, the least that each counts, and the length of a burst.
@@ -45,8 +50,7 @@ const MAX_NOTE_BYTES: usize = 8 << 10;
 const MAX_REPEATS: usize = 20_000;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_IN_PROGRESS: usize = 8_192;
-/// Maximum number of requests whose responses are awaited.
-const MAX_REQUESTS: usize = 256;
+const MAX_DATAGRAM_BYTES: usize = 65_535;
 const MAX_VERSION_CHARS: usize = 40;
 
 type Frame = (Vec<u8>, OwnedSemaphorePermit);
@@ -136,6 +140,9 @@ struct Session<'a> {
     /// When this node last had a lease.
     last_lease: Instant,
     receipts: Receipts,
+    replay: Replay,
+    /// Stores the last datagrams.
+    storing_traps: JoinSet<Result<Vec<DatagramReply>, String>>,
     /// The connection on which the latest repeat of each shard was requested.
     repeats: HashMap<u16, ConnectionId>,
     /// The origin of each request, by the number that the poller knows.
@@ -177,12 +184,14 @@ async fn serve(
         outbox,
         report,
         connections: Connections::new(app.link.welcome().node, identity, app.link.socket()),
-        state: PollerState { site_pollers: poller.site_pollers, is_replaying: false },
+        state: PollerState { site_pollers: poller.site_pollers, ..PollerState::default() },
         poller: Arc::new(poller),
         heartbeat: Heartbeat::default(),
         last_heartbeat: Instant::now(),
         last_lease: Instant::now(),
         receipts: Receipts::default(),
+        replay: Replay::default(),
+        storing_traps: JoinSet::new(),
         repeats: HashMap::new(),
         requests: BTreeMap::new(),
         last_request: 0,
@@ -201,13 +210,23 @@ async fn serve(
     }
     session.set_map(&map);
     tracing::info!(poller = session.poller.name, "a poller has connected");
-    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
+    let (mut report_names, mut ticks) = (ReportNames::default(), tokio::time::interval(HEARTBEAT_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = app.stop.cancelled() => return Err("the node's console is stopping".to_owned()),
-            Some((message, bytes)) = messages.recv() => session.handle_message(message, bytes)?,
+            Some((mut message, bytes)) = messages.recv() => {
+                if let FromPoller::Results(_, readings) = &mut message && readings.len() <= MAX_RESULTS {
+                    Box::pin(report_names.assign(&session.poller, readings)).await?;
+                }
+                session.handle_message(message, bytes)?;
+            }
             (connection, event) = session.connections.next_event() => session.handle_event(connection, event)?,
+            Some(stored) = session.storing_traps.join_next() => {
+                let stored = stored.unwrap_or_else(|error| Err(error.to_string()));
+                session.report.lock().status.trap_error = stored.as_ref().err().cloned().unwrap_or_default();
+                outbox.send(&ToPoller::DatagramsProcessed(stored.ok()))?;
+            }
             Ok(()) = maps.changed() => {
                 let map = maps.borrow_and_update().clone();
                 session.set_map(&map);
@@ -280,17 +299,25 @@ impl Session<'_> {
         if self.refused > 0 && Instant::now() >= self.next_audit {
             self.next_audit = Instant::now() + AUDIT_INTERVAL;
             let count = std::mem::take(&mut self.refused);
-            self.audit(format!("refused results that are not those of its site's checks: {count}"));
+            self.audit(format!(
+                "refused results or reports that are not those of its site's agents: {count}"
+            ));
         }
     }
 
     fn handle_heartbeat(&mut self, mut heartbeat: Heartbeat) -> Result<(), String> {
         let load = heartbeat.load;
-        self.set_state(PollerState { is_replaying: load.delay_s > REPLAY_AFTER_S, ..self.state });
+        let is_replaying = self.replay.update(load.delay_s, std::time::Instant::now());
+        self.set_state(PollerState {
+            has_backlog: load.delay_s > REPLAY_AFTER_S,
+            is_replaying,
+            ..self.state
+        });
         let status = &mut self.report.lock().status;
         (status.checks, status.lag_s, status.delay_s) = (load.checks, load.lag_s, load.delay_s);
         (status.buffered_bytes, status.damaged_files) = (load.buffered_bytes, load.losses.damaged_files);
         (status.overflowed_results, status.mistimed_results) = (load.losses.overflow, load.losses.wrong_time);
+        status.lost_traps = load.losses.traps;
         heartbeat.in_progress.truncate(MAX_IN_PROGRESS);
         let sent_at_ms = heartbeat.sent_at_ms;
         (self.heartbeat, self.last_heartbeat) = (heartbeat, Instant::now());
@@ -315,12 +342,44 @@ impl Session<'_> {
                 by_connection.into_iter().for_each(|(id, results)| self.connections.repeated(id, results));
             }
             FromPoller::Response(number, payload) => {
-                if let Some((connection, request)) = self.requests.remove(&number) {
+                if let Some(&(connection, request)) = self.requests.get(&number) {
                     self.connections.respond(connection, request, payload);
                 }
             }
+            FromPoller::Datagrams(datagrams) => self.handle_datagrams(datagrams)?,
         }
         Ok(())
+    }
+
+    /// Returns whether a poller may deliver something from this time, in Unix seconds.
+    fn is_plausible(&self, time: i64) -> bool {
+        let now = self.app.now();
+        (now - MAX_SAMPLE_AGE_S..=now + TOLERANCE_S).contains(&time)
+    }
+
+    fn disconnect(&self, why: &str) -> Result<(), String> {
+        self.audit(format!("disconnected the poller, because {why}"));
+        Err(why.to_owned())
+    }
+
+    fn handle_datagrams(&mut self, mut datagrams: Vec<ForwardedDatagram>) -> Result<(), String> {
+        let count = datagrams.len();
+        if count > MAX_DATAGRAMS || !self.storing_traps.is_empty() {
+            return self.disconnect("it has sent more traps at once than allowed");
+        }
+        datagrams.retain(|one| {
+            one.data.len() <= MAX_DATAGRAM_BYTES && self.is_plausible(one.received_ms.div_euclid(1000))
+        });
+        self.refused += count - datagrams.len();
+        self.storing_traps.spawn(traps::submit(self.app, self.poller.name.clone(), datagrams));
+        Ok(())
+    }
+
+    /// Has the poller stop the requests whose origin meets a condition.
+    fn end_requests(&mut self, has_ended: impl Fn(ConnectionId, u64) -> bool) -> Result<(), String> {
+        let mut ended =
+            self.requests.extract_if(.., |_, (connection, number)| has_ended(*connection, *number));
+        ended.try_for_each(|(number, _)| self.outbox.send(&ToPoller::RequestEnded(number)))
     }
 
     fn handle_results(
@@ -329,12 +388,16 @@ impl Session<'_> {
         mut readings: Vec<Reading>,
         bytes: usize,
     ) -> Result<(), String> {
-        let (now, count) = (self.app.now(), readings.len());
-        let slots = now - MAX_SAMPLE_AGE_S..=now + TOLERANCE_S;
+        let count = readings.len();
+        if count > MAX_RESULTS {
+            return self.disconnect(TOO_MANY_RESULTS);
+        }
         readings.retain(|reading| {
-            reading
-                .check_result()
-                .is_some_and(|one| slots.contains(&one.slot) && self.connections.has_owner(one.shard))
+            let time = match reading {
+                Reading::File(file) => Some(file.received_ms.div_euclid(1000)),
+                other => other.check_result().map(|result| result.slot),
+            };
+            time.is_some_and(|time| self.is_plausible(time)) && self.connections.has_owner(reading.shard())
         });
         self.refused += count - readings.len();
         self.audit_refusals();
@@ -342,8 +405,7 @@ impl Session<'_> {
             return self.outbox.send(&ToPoller::Committed(number));
         }
         if let Err(why) = self.receipts.add(number, bytes, &readings) {
-            self.audit(format!("disconnected the poller, because {why}"));
-            return Err(why.to_owned());
+            return self.disconnect(why);
         }
         for mut reading in readings {
             if let Some(result) = reading.check_result_mut() {
@@ -377,12 +439,12 @@ impl Session<'_> {
             SourceEvent::PollerRequest(number, payload) => {
                 self.last_request += 1;
                 self.requests.insert(self.last_request, (connection, number));
-                // The oldest has timed out, because a poller refuses far fewer at once.
-                if self.requests.len() > MAX_REQUESTS {
-                    self.requests.pop_first();
-                }
                 self.outbox.send(&ToPoller::Request(self.last_request, payload))?;
             }
+            SourceEvent::PollerRequestEnded(ended) => {
+                self.end_requests(|id, number| (id, number) == (connection, ended))?;
+            }
+            SourceEvent::Disconnected(_) => self.end_requests(|id, _| id.node == connection.node)?,
             SourceEvent::Refused(modules) => {
                 self.refused += modules.len();
                 self.audit_refusals();
@@ -390,7 +452,6 @@ impl Session<'_> {
             SourceEvent::Leaving(shards) => self.connections.finish(connection.node, &shards),
             SourceEvent::Recall(_)
             | SourceEvent::Connected
-            | SourceEvent::Disconnected(_)
             | SourceEvent::Accepting(_)
             | SourceEvent::Requeued => {}
         }

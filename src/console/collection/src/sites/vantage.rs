@@ -3,6 +3,9 @@
 use elpis_access::Permission::EditChecks;
 use elpis_console_core::auth::Caller;
 use elpis_console_core::http::error::ApiError;
+use elpis_console_core::ui::form::FormState;
+use elpis_console_core::ui::layout::View;
+use elpis_i18n::{html, tr};
 use elpis_monitor::Agent;
 use elpis_monitor::format::group_name_for;
 use elpis_monitor::site::{parse_setting, selected_by};
@@ -10,6 +13,7 @@ use elpis_probe::{Limits, Prober, Vantage};
 use elpis_source_api::SiteClient;
 use elpis_store::StoreError;
 use elpis_store::sites::find_site;
+use maud::Html;
 use std::sync::Arc;
 
 /// Parses the site setting of a request; empty = none is given.
@@ -36,9 +40,17 @@ pub(crate) async fn choose_site(
     Ok(site)
 }
 
-/// Returns the site of a form's agent, or that of the group in which it would be created; empty = none.
-pub(crate) async fn site_of_form(caller: &Caller, agent: &str, group: &str) -> Result<String, ApiError> {
-    let store = caller.store()?;
+/// Returns the site that a form selects, or else that of its agent or of the group in which that would be created; empty = none.
+pub(crate) async fn site_of_form(
+    caller: &Caller,
+    site: &str,
+    agent: &str,
+    group: &str,
+) -> Result<String, ApiError> {
+    let (store, setting) = (caller.store()?, parse(Some(site))?);
+    if !setting.is_empty() {
+        return choose_site(caller, &setting, None).await;
+    }
     if let Some(row) = store.resolve_agent(agent.trim(), caller.now()).await? {
         return choose_site(caller, "", Some(&row.agent)).await;
     }
@@ -48,6 +60,15 @@ pub(crate) async fn site_of_form(caller: &Caller, agent: &str, group: &str) -> R
         Some(group) => Ok(store.group_site(group.id).await?),
         None => Ok(String::new()),
     }
+}
+
+/// Renders the choice of a site, if the user sees any.
+pub(crate) async fn field(view: &View, form: &FormState, hint: &str) -> Result<Html, ApiError> {
+    let sites = view.store()?.sites().await?;
+    let names = sites.iter().map(|row| (row.site.name.as_str(), row.site.name.as_str()));
+    Ok(html! { @if !sites.is_empty() {
+        (form.field("site", tr("Site")).hint(hint).select([("", tr("None"))].into_iter().chain(names)))
+    } })
 }
 
 /// Returns a poller of a site, or this process for the empty name.

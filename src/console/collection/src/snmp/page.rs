@@ -82,7 +82,7 @@ pub(super) async fn browse(
         }
     };
     let site =
-        crate::sites::vantage::site_of_form(&view.caller, form.get("agent"), form.get("group")).await?;
+        crate::sites::vantage::site_of_form(&view.caller, "", form.get("agent"), form.get("group")).await?;
     let mut device = match service::browse(&view.caller, template, &site).await {
         Ok(device) => device,
         Err(error) => return Ok((error.status, render_form(&view, &form, &error.message)).into_response()),

@@ -8,7 +8,7 @@ use crate::http::error::ApiError;
 use crate::http::operation::Operation;
 use axum::http::StatusCode;
 use elpis_access::Permission::ManageCluster;
-use elpis_monitor::site::qualify;
+use elpis_monitor::site::{qualify, site_of};
 use elpis_store::Secret;
 use elpis_store::sites::EnrollPoller;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ fn refused(message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::GONE, message)
 }
 
-/// A poller that has proved its key. It has no access to the database.
+/// A poller that has proved its key. It has no other access to the database.
 pub struct EnrolledPoller {
     pub id: u32,
     /// `POLLER@SITE`.
@@ -42,6 +42,11 @@ impl EnrolledPoller {
         let name = qualify(&name, &site);
         let caller = signer(app, format!("poller {name}"), request, &REPORT);
         Ok(EnrolledPoller { id, name, site_pollers: usize::try_from(site_pollers).unwrap_or(0), caller })
+    }
+
+    /// Returns those of these names that agents in its site have.
+    pub async fn own_agents(&self, names: &[&str]) -> Result<Vec<String>, ApiError> {
+        Ok(self.caller.app().db.store()?.agent_names_in_site(names, site_of(&self.name)).await?)
     }
 
     /// Writes an audit log entry for something that the poller was not allowed to do.

@@ -107,14 +107,20 @@ pub struct TrapOrigin<'a> {
     pub trap: &'a Trap,
     /// The source's agent; 0 = it has none.
     pub agent: AgentId,
+    /// The site in which it was received; empty = none.
+    pub site: &'a str,
 }
 
 impl TrapOrigin<'_> {
+    /// Returns what tells the source from the others of the catch-all agent; `None` = it has its own agent.
+    fn unassigned_source(self) -> Option<String> {
+        (self.agent.0 == 0).then(|| crate::site::qualify(&self.trap.source, self.site))
+    }
+
     /// Returns the value for [`TrapAlert::device`]. The catch-all agent and an untrusted relay have several devices.
     fn device(self) -> String {
-        let source = (self.agent.0 == 0).then(|| self.trap.source.clone());
         let named = self.trap.named_devices().take(2).map(|address| address.to_string());
-        let mut addresses: Vec<String> = source.into_iter().chain(named).collect();
+        let mut addresses: Vec<String> = self.unassigned_source().into_iter().chain(named).collect();
         addresses.dedup();
         addresses.join(" ")
     }
@@ -234,10 +240,10 @@ impl TrapAlerts {
 
     /// Returns the key and the module name of the alert to which a trap belongs.
     fn locate(&self, rule: &TrapRule, origin: TrapOrigin<'_>, names: &dyn OidNames) -> (AlertKey, String) {
-        let TrapOrigin { trap, agent } = origin;
+        let TrapOrigin { trap, agent, .. } = origin;
         let value = rule.instance.as_ref().and_then(|selector| selector.instance(trap, names));
         let value = single_line(value.unwrap_or_default(), MAX_INSTANCE_CHARS);
-        let source = if agent.0 == 0 { trap.source.as_str() } else { "" };
+        let source = origin.unassigned_source().unwrap_or_default();
         let locate = |instance: &str| {
             let module = match instance {
                 "" => rule.module_name(),

@@ -61,7 +61,7 @@ fn summarize(changes: AlertChanges) -> Vec<String> {
 
 fn send(alerts: &mut TrapAlerts, agent: u32, trap: &Trap) -> Vec<String> {
     let mut changes = AlertChanges::default();
-    alerts.evaluate(TrapOrigin { trap, agent: AgentId(agent) }, &Names, &mut changes);
+    alerts.evaluate(TrapOrigin { trap, agent: AgentId(agent), site: "" }, &Names, &mut changes);
     summarize(changes)
 }
 

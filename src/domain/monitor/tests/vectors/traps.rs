@@ -113,7 +113,8 @@ pub(super) fn alerts(inputs: &Input<'_>) -> Result<Json, String> {
             ..Trap::default()
         };
         let mut changes = AlertChanges::default();
-        let alerted = alerts.evaluate(TrapOrigin { trap: &trap, agent: AgentId(1) }, &(), &mut changes);
+        let alerted =
+            alerts.evaluate(TrapOrigin { trap: &trap, agent: AgentId(1), site: "" }, &(), &mut changes);
         let (mut commands, mut events, mut counters) = (Vec::new(), Vec::new(), Map::new());
         for update in &changes.updates {
             let rule = by_module[&update.module];

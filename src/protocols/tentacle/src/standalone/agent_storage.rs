@@ -1,6 +1,7 @@
 //! What a collection point offers to its agents if it can tell them from the cluster: they send reports and fetch the
 //! files that the cluster has published, but cannot replace those files or read each other's uploads and reports.
 
+use super::is_report;
 use crate::agent_files::{FileKind, UPLOAD_EXTENSION, UploadChecksums, check_upload_size, classify, md5_hex};
 use crate::connection::{Peer, Storage};
 use crate::files::FileStore;
@@ -12,10 +13,6 @@ const CLUSTER_ONLY: ActionResult = ActionResult::Rejected("only the cluster may 
 pub(super) struct AgentStorage<'a> {
     pub(super) files: &'a FileStore,
     pub(super) checksums: &'a UploadChecksums,
-}
-
-fn is_report(name: &str) -> bool {
-    name.ends_with(".data")
 }
 
 impl Storage for AgentStorage<'_> {

@@ -72,6 +72,8 @@ pub(super) enum Refusal {
     Revoked,
     /// The report lacks the password of the group with this name.
     GroupPassword(String),
+    /// A poller of this site has forwarded it, but the agent is elsewhere.
+    OtherSite(String),
     Policy,
     Rejected,
     /// The agent has as many held reports as allowed.
@@ -104,6 +106,13 @@ impl fmt::Display for Refusal {
                     f,
                     "group '{group}' requires its password in every report, but the password is missing or wrong. \
                      Set group_password in the agent's configuration"
+                );
+            }
+            Refusal::OtherSite(site) => {
+                return write!(
+                    f,
+                    "a poller of the site {site} has forwarded it, but the agent is not in that site. Give the agent \
+                     that site, or give the sender a different name"
                 );
             }
             Refusal::Policy => {

@@ -33,6 +33,8 @@ pub(super) struct PendingCreate {
     pub(super) replaced: Vec<ModuleId>,
     /// Whether the agent was approved, which exempts it from the hourly limit on new agents.
     pub(super) is_approved: bool,
+    /// The site of a new agent; empty = that of its group.
+    pub(super) site: String,
 }
 
 /// The result of a request: the report's key, the agent that already existed, and the created agent or
@@ -147,6 +149,7 @@ pub(super) fn create_request_for(
         modules,
         replaced: Vec::new(),
         is_approved: false,
+        site: String::new(),
     })
 }
 

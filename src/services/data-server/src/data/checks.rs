@@ -3,10 +3,12 @@
 use super::confirmation::Confirmations;
 use super::evaluation::Evaluation;
 use super::incoming::IncomingReport;
+use super::late_samples::track_sample;
 use super::metrics::{FurtherValue, limit_new_modules};
 use super::poison::{PoisonState, check_result_key};
 use super::reports::Reports;
-use super::sources::{DeliveredCheck, Delivery, Receipt, SourceMessage};
+use super::site_intake::{remove_foreign_results, take_overtaken_results};
+use super::sources::{DeliveredCheck, Delivery, SourceMessage};
 use super::subscriptions::{Subscriptions, agent_checks};
 use crate::agent_cache::NodePin;
 use crate::lag;
@@ -104,7 +106,11 @@ impl Checks {
         let now = now_ms.div_euclid(1000);
         self.apply_verdicts(eval, queue, now);
         let Some(Delivery { receipt, run, mut checks, reports }) = self.delivery.take() else { return };
-        remove_foreign_results(eval, &mut checks, &receipt);
+        let site = elpis_monitor::site::site_of(receipt.node());
+        if !site.is_empty() {
+            remove_foreign_results(eval, &mut checks, &receipt, site);
+            queue.waiting.extend(take_overtaken_results(eval, &mut checks, &receipt));
+        }
         for report in reports {
             queue.waiting.push_back(IncomingReport::from_source(receipt.part(), &run, report, now_ms));
         }
@@ -176,7 +182,7 @@ impl Checks {
         if result.slot <= agent.modules.get(index)?.state.last_slot {
             return None;
         }
-        eval.alerts.restore_check(agent, index, now, &mut eval.batches.open.builder);
+        eval.alerts.restore_module(agent, index, now, &mut eval.batches.open.builder);
         let is_paused = agent.safe_mode_trigger().is_some_and(|safe| safe != result.module);
         if let Some(details) = details.as_mut() {
             limit_new_modules(agent, &agent.modules.get(index)?.settings, details, &mut result.note);
@@ -263,10 +269,13 @@ impl Checks {
         if is_paused {
             cached.state = batch.add_outcome(&agent.agent, &module, outcome);
         } else {
-            if let Some(confirmed) = confirmed {
-                eval.alerts.apply_outcome(agent, (index, &module), confirmed, (&ctx, now_ms), batch);
+            for outcome in confirmed.into_iter().chain([outcome]) {
+                // Only a poller's results can arrive late, and then fill a gap.
+                if let Some(cached) = agent.modules.get_mut(index).filter(|_| !agent.site.is_empty()) {
+                    track_sample(&agent.agent, cached, &outcome, now, batch);
+                }
+                eval.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
             }
-            eval.alerts.apply_outcome(agent, (index, &module), outcome, (&ctx, now_ms), batch);
         }
         let remote_node = (**node != *eval.env.server.link.welcome().name).then_some(node);
         let runner = if agent.site.is_empty() { remote_node } else { Some(&*POLLERS) };
@@ -299,25 +308,6 @@ impl Checks {
             eval.record_metrics(result.module, (result.slot, stretched_s), FurtherValue::all(*details));
         }
         Some(())
-    }
-}
-
-/// Discards a poller's results for agents outside its site, and has its gateway audit them.
-fn remove_foreign_results(eval: &Evaluation, checks: &mut Vec<DeliveredCheck>, receipt: &Receipt) {
-    let site = elpis_monitor::site::site_of(receipt.node());
-    if site.is_empty() {
-        return;
-    }
-    let mut refused = Vec::new();
-    checks.retain(|(result, ..)| {
-        // A deleted module is ignored like any source's.
-        let Some((agent, _)) = eval.cache.module(result.module) else { return true };
-        let is_own = agent.site == site && agent.shard == result.shard;
-        refused.extend((!is_own && agent.former_site != site).then_some(result.module));
-        is_own
-    });
-    if !refused.is_empty() {
-        receipt.refuse(refused);
     }
 }
 

@@ -113,6 +113,7 @@ impl Evaluation {
             if is_from_agent && agent.safe_mode_trigger().is_some_and(|safe| safe != module) {
                 continue;
             }
+            self.alerts.restore_module(agent, index, now, batch);
             let Some(cached) = agent.modules.get(index) else { continue };
             let module = self.module_copies.get(cached);
             let mut outcome = match observations.as_ref().and_then(|all| all.get(&module.id)) {

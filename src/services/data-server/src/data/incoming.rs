@@ -11,15 +11,20 @@ use aws_lc_rs::digest;
 use elpis_agentxml::{AgentReport, Limits, PackedReport, ReportItem, ReportModule, extract_agent_name};
 use elpis_monitor::check::push::Call;
 use elpis_monitor::self_monitoring::Measurement;
-use elpis_monitor::{ModuleId, Shard};
+use elpis_monitor::site::{forwarded_name, site_of};
+use elpis_monitor::{ModuleId, Reading, Shard};
 use elpis_regex::Budget;
 use elpis_source_api::{
-    ClusterReport, DerivedReport, DerivedValue, Pushed, PushedContent, PushedValue, Report, TrapAlertUpdate,
+    ClusterReport, DerivedReport, DerivedValue, Pushed, PushedContent, PushedValue, Report, ReportFile,
+    TrapAlertUpdate,
 };
 use elpis_store::admission::HeldReport;
 use elpis_tentacle::spool::{Entry, Header};
 use std::collections::HashMap;
 use std::sync::Arc;
+
+/// Follows the site in the name of a forwarded report, so that a held one keeps it. No file's own name has this character.
+const SITE_SEPARATOR: char = '/';
 
 /// An incoming report, with its content or parse error.
 #[derive(Debug)]
@@ -32,7 +37,7 @@ pub(super) struct IncomingReport {
     /// The report's key, or the key of the current part if the report is split.
     pub(super) key: ReportKeys,
     pub(super) content: Result<PackedReport, Rejection>,
-    /// The file as received, in case it must be held. Empty unless the report is from the spool.
+    /// The file as received, in case it must be held. Empty unless the report is from the spool or a poller.
     pub(super) file: Vec<u8>,
     pub(super) sender: Sender,
     /// A hash of a signed report without its file name, which the signature does not cover. It is recorded only
@@ -54,6 +59,18 @@ pub(super) struct IncomingReport {
     pub(super) derived: Option<Box<(i64, Vec<DerivedValue>)>>,
     /// Present only if this is a call of a push check. The content then names only the agent.
     pub(super) push_call: Option<Box<(ModuleId, Call)>>,
+    /// Present only if a poller has forwarded the report.
+    pub(super) forwarded: Option<Box<Forwarded>>,
+    /// Present only if these are results of checks that later ones have overtaken. The content then names only the agent.
+    pub(super) late_results: Option<Vec<(ModuleId, Reading)>>,
+}
+
+/// Where a report was forwarded from, and for whom.
+#[derive(Debug)]
+pub(super) struct Forwarded {
+    pub(super) site: String,
+    /// The agent's name, which replaces that in the content.
+    pub(super) agent: String,
 }
 
 /// The origin of a report, which determines how it is acknowledged.
@@ -106,7 +123,7 @@ impl IncomingReport {
     pub(super) fn from_spool(
         entry: Entry,
         header: &Header,
-        (sender, content): (Sender, Result<PackedReport, Rejection>),
+        parsed: (Sender, Result<PackedReport, Rejection>),
         file: Vec<u8>,
     ) -> IncomingReport {
         let mut key = [0; 32];
@@ -114,13 +131,72 @@ impl IncomingReport {
             let digits = header.key.get(at..at + 2).unwrap_or_default();
             *byte = u8::from_str_radix(digits, 16).unwrap_or(0);
         }
+        let origin = Origin::Spool(entry, header.forwarded);
+        IncomingReport::from_file(origin, (header.name.clone(), key, header.receive_ms), parsed, file)
+    }
+
+    /// Parses a report that a poller has forwarded.
+    fn from_poller(receipt: Receipt, file: ReportFile) -> IncomingReport {
+        let ReportFile { agent, name, received_ms, content } = file;
+        let site = site_of(receipt.node()).to_owned();
+        let (sender, parsed) = read_file(&content);
+        let is_agent = |own: &str| own == agent || forwarded_name(own, &site) == agent;
+        let parsed = match parsed {
+            Ok(report) if report.agent_name().is_ok_and(|own| is_agent(own.trim_end())) => Ok(report),
+            Ok(_) => {
+                Err(Rejection::new("its agent_name is missing or wrong".to_owned(), Some(agent.clone())))
+            }
+            Err(rejection) => Err(Rejection { agent: Some(agent.clone()), ..rejection }),
+        };
+        let name = format!("{site}{SITE_SEPARATOR}{name}");
+        let key = sha256(&[name.as_bytes(), b"\0", &content]);
+        IncomingReport {
+            forwarded: Some(Box::new(Forwarded { site, agent })),
+            ..IncomingReport::from_file(
+                Origin::Source(receipt),
+                (name, key, received_ms),
+                (sender, parsed),
+                content,
+            )
+        }
+    }
+
+    /// Wraps the results of an agent's checks that arrive after later ones.
+    pub(super) fn from_late_results(
+        receipt: Receipt,
+        agent: String,
+        results: Vec<(ModuleId, Reading)>,
+        now_ms: i64,
+    ) -> IncomingReport {
+        let slots = results.iter().flat_map(|(module, reading)| [module.0.into(), reading.time]);
+        let unique = sha256(&[b"\0late results", &Vec::from_iter(slots.flat_map(i64::to_be_bytes))]);
+        IncomingReport {
+            bytes: results.iter().map(|(_, reading)| reading.raw.len()).sum(),
+            late_results: Some(results),
+            ..IncomingReport::from_values(
+                receipt,
+                unique,
+                (agent, now_ms.div_euclid(1000)),
+                Vec::new(),
+                now_ms,
+            )
+        }
+    }
+
+    /// `key` is the hash of the file's name and content.
+    fn from_file(
+        origin: Origin,
+        (name, key, received_ms): (String, [u8; 32], i64),
+        (sender, content): (Sender, Result<PackedReport, Rejection>),
+        file: Vec<u8>,
+    ) -> IncomingReport {
         let is_signed = matches!(sender, Sender::Signed(_));
         let signed_key = (is_signed && content.as_ref().is_ok_and(PackedReport::has_timestamp))
             .then(|| sha256(&[b"\0signed", &file]));
-        let received = header.receive_ms.div_euclid(1000);
+        let received = received_ms.div_euclid(1000);
         let key = match &content {
             Ok(report) if !report.has_timestamp() => ReportKeys {
-                unique: sha256(&[&key, &header.receive_ms.to_be_bytes()]),
+                unique: sha256(&[&key, &received_ms.to_be_bytes()]),
                 content: Some(key),
                 time: Some(received),
                 interval_s: report_interval(report),
@@ -129,9 +205,9 @@ impl IncomingReport {
         };
         let parts = content.as_ref().ok().and_then(|report| ReportParts::split(report, key, received));
         IncomingReport {
-            origin: Origin::Spool(entry, header.forwarded),
-            name: header.name.clone(),
-            received_ms: header.receive_ms,
+            origin,
+            name,
+            received_ms,
             key: parts.as_ref().map_or(key, |parts| parts.key()),
             content,
             bytes: file.len(),
@@ -146,6 +222,8 @@ impl IncomingReport {
             trap_alert: None,
             derived: None,
             push_call: None,
+            forwarded: None,
+            late_results: None,
         }
     }
 
@@ -157,6 +235,8 @@ impl IncomingReport {
             ReportKeys::new(sha256(&[&held.key, b"released"]), content.as_ref().ok().and_then(written_time));
         let received = held.received_ms.div_euclid(1000);
         let parts = content.as_ref().ok().and_then(|report| ReportParts::split(report, key, received));
+        let site = held.file_name.split_once(SITE_SEPARATOR).map(|(site, _)| site.to_owned());
+        let forwarded = site.map(|site| Box::new(Forwarded { site, agent: held.agent.clone() }));
         IncomingReport {
             origin: Origin::Held { id, agent: held.agent, _releasing: releasing },
             name: held.file_name,
@@ -175,6 +255,8 @@ impl IncomingReport {
             trap_alert: None,
             derived: None,
             push_call: None,
+            forwarded,
+            late_results: None,
         }
     }
 
@@ -199,6 +281,8 @@ impl IncomingReport {
             trap_alert: None,
             derived: None,
             push_call: None,
+            forwarded: None,
+            late_results: None,
         }
     }
 
@@ -235,6 +319,7 @@ impl IncomingReport {
                     ..IncomingReport::from_named_values(receipt, run, header, now_ms)
                 }
             }
+            SourceReport::File(file) => IncomingReport::from_poller(receipt, *file),
             SourceReport::Pushed(pushed) => IncomingReport::from_pushed(receipt, *pushed),
             SourceReport::Cluster(ClusterReport { number, time, measurements }) => {
                 let mut parsed = IncomingReport::from_named_values(
@@ -327,6 +412,8 @@ impl IncomingReport {
             trap_alert: None,
             derived: None,
             push_call: None,
+            forwarded: None,
+            late_results: None,
         }
     }
 
@@ -367,9 +454,10 @@ impl IncomingReport {
 
     /// Returns the agent's name, if known.
     pub(super) fn agent(&self) -> Option<&str> {
-        let name = match &self.content {
-            Ok(report) => report.agent_name().ok(),
-            Err(rejection) => rejection.agent.as_deref(),
+        let name = match (&self.forwarded, &self.content) {
+            (Some(forwarded), _) => Some(forwarded.agent.as_str()),
+            (None, Ok(report)) => report.agent_name().ok(),
+            (None, Err(rejection)) => rejection.agent.as_deref(),
         };
         name.map(str::trim_end)
     }

@@ -10,7 +10,7 @@ use super::reports::Reports;
 use super::sources::{Receipt, SourceMessage};
 use super::spool_reader::ReaderPanicked;
 use super::writer::{Batches, WriteJob, WriteOutcome};
-use crate::agent_cache::{NodePin, is_probed};
+use crate::agent_cache::NodePin;
 use crate::context::InitialAlerting;
 use crate::loader::LoadResult;
 use crate::shard_load::LoadScan;
@@ -218,7 +218,7 @@ impl Lane {
                 Some(Coverage::Monitored(since)) => Some(Coverage::Running(since)),
                 _ => None,
             },
-            None if !pin.site.is_empty() && is_probed(module) => {
+            None if !pin.site.is_empty() && !module.is_derived => {
                 checks.subscriptions.site_coverage(pin.site, module)
             }
             None => Some(Coverage::Monitored(0)),

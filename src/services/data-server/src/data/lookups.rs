@@ -72,15 +72,19 @@ async fn create_with_retry(
         Err(error) => tracing::warn!(%error, "cannot delete ended series to make room for new ones"),
     }
     let (mut reports, mut new) = (Vec::new(), Vec::new());
-    for PendingCreate { report, existing_agent: existing, header, modules, .. } in requests {
+    for PendingCreate { report, existing_agent: existing, header, modules, site, .. } in requests {
         reports.push((report, existing));
         new.push(match existing {
             Some(agent) => CreateRequest::Modules(agent, modules),
             None => {
                 // `last_remote_contact` is only stored with the first report. Otherwise the data server that
                 // evaluates that report would compare the report's clock with itself.
-                let agent = Agent { last_contact: now, ..header.agent };
-                CreateRequest::Agent(Box::new(agent), modules)
+                let agent = Box::new(Agent { last_contact: now, ..header.agent });
+                if site.is_empty() {
+                    CreateRequest::Agent(agent, modules)
+                } else {
+                    CreateRequest::SiteAgent(site, agent, modules)
+                }
             }
         });
     }

@@ -175,6 +175,7 @@ impl Evaluation {
             modules: metrics.iter().map(|value| value.new_module(agent, settings)).collect(),
             replaced,
             is_approved: false,
+            site: String::new(),
         })
     }
 

@@ -20,6 +20,7 @@ use super::poison::PoisonState;
 use super::rejections::RejectionEvents;
 use super::report_keys::ReportKeys;
 use super::resolve::{ResolvedReport, Resolver};
+use super::site_intake;
 use super::spool_reader::SpoolReader;
 use elpis_monitor::{Agent, Event, ModuleId, Severity, Shard};
 use elpis_store::{LimitKind, ServerKind};
@@ -90,7 +91,7 @@ fn leave_to_new_owner(origin: Origin) {
 /// interval.
 fn retry_window_s(eval: &Evaluation, parsed: &IncomingReport) -> i64 {
     let Ok(report) = &parsed.content else { return 0 };
-    let cached_interval = || Some(eval.agent_named(report.agent_name().ok()?.trim_end())?.agent.interval_s);
+    let cached_interval = || Some(eval.agent_named(parsed.agent()?)?.agent.interval_s);
     i64::from(report_interval(report).or_else(cached_interval).unwrap_or(DEFAULT_INTERVAL_S) / 2)
 }
 
@@ -275,12 +276,13 @@ impl Reports {
         }
         let key = parsed.key;
         let outcome = match (&parsed.content, poison) {
-            (Ok(report), Some(PoisonState::Confirmed(why))) => {
-                let agent = report.agent_name().ok().map(str::to_owned);
+            _ if site_intake::is_foreign(eval, &parsed) => self.refuse_foreign(eval, parsed),
+            (Ok(_), Some(PoisonState::Confirmed(why))) => {
+                let agent = parsed.agent().map(str::to_owned);
                 self.reject_invalid(eval, parsed, Rejection::new(why, agent))
             }
-            (Ok(report), Some(PoisonState::Quarantined)) => {
-                let agent = report.agent_name().ok().map(str::to_owned);
+            (Ok(_), Some(PoisonState::Quarantined)) => {
+                let agent = parsed.agent().map(str::to_owned);
                 self.reject_invalid(eval, parsed, Rejection::quarantined(agent))
             }
             (Ok(report), _) if tracing::enabled!(tracing::Level::DEBUG) => {
@@ -340,13 +342,16 @@ impl Reports {
         }
         let received = parsed.received_ms.div_euclid(1000);
         let zone = elpis_store::zone(&eval.env.settings);
-        let header = match parse_header(report, received, &zone) {
+        let mut header = match parse_header(report, received, &zone) {
             Ok(header) => header,
             Err(error) => {
                 let rejection = Rejection { line: error.line(), ..Rejection::new(error.to_string(), None) };
                 return self.reject_invalid(eval, parsed, rejection);
             }
         };
+        if let Some(forwarded) = &parsed.forwarded {
+            site_intake::confine(&mut header, forwarded);
+        }
         let shard = Shard::of_agent(&header.name).number();
         if let Origin::Spool(entry, was_forwarded) = &parsed.origin
             && entry.shard != shard
@@ -359,6 +364,14 @@ impl Reports {
                  send it again";
             let rejection = Rejection::new(why.to_owned(), Some(header.name));
             return self.reject(eval, parsed, rejection);
+        }
+        if let Some(results) = &mut parsed.late_results {
+            let Some(agent) = eval.agent_ids.get(&header.name).copied() else {
+                return self.acknowledge(eval, parsed.origin);
+            };
+            let resolved =
+                ResolvedReport { agent, values: std::mem::take(results), ..ResolvedReport::default() };
+            return self.evaluate_with_series(eval, parsed, resolved);
         }
         if let Some((time, values)) = parsed.derived.as_deref() {
             eval.record_derived(&header.name, *time, values);
@@ -395,6 +408,7 @@ impl Reports {
         if let Some(mut request) = create_request_for(eval, &header, report, parsed.key.unique) {
             if request.existing_agent.is_none() {
                 (request.header.agent.group, parsed.group_notice) = (placement.group, placement.notice);
+                request.site = parsed.forwarded.as_ref().map(|one| one.site.clone()).unwrap_or_default();
                 request.is_approved =
                     matches!(parsed.origin, Origin::Held { .. }) || self.admission.is_approved(&header.name);
             }
@@ -429,6 +443,16 @@ impl Reports {
         else {
             return self.acknowledge(eval, parsed.origin);
         };
+        self.evaluate_with_series(eval, parsed, resolved)
+    }
+
+    /// Evaluates a report, once the stored series that its late samples need have been read.
+    fn evaluate_with_series(
+        &mut self,
+        eval: &mut Evaluation,
+        mut parsed: IncomingReport,
+        resolved: ResolvedReport,
+    ) -> ReportOutcome {
         let needed = late_samples::series_to_load(eval, &resolved);
         if needed.iter().any(|modules| !modules.is_empty()) {
             // Uncommitted batches may contain samples of the same series, so wait for them before reading.
@@ -451,6 +475,13 @@ impl Reports {
         mut parsed: IncomingReport,
         mut resolved: ResolvedReport,
     ) {
+        if parsed.late_results.is_some() {
+            eval.merge_late_results(resolved.agent, &resolved.values);
+            return self.complete(eval, parsed, None);
+        }
+        if let Some(forwarded) = &parsed.forwarded {
+            eval.alerts.note_forwarded_report(&forwarded.site, resolved.agent);
+        }
         let (over_limit, measurements) = (resolved.over_limit.take(), parsed.measurements.as_deref());
         let (is_from_agent, received) = (parsed.trap_alert.is_none(), parsed.received_ms.div_euclid(1000));
         if is_from_agent

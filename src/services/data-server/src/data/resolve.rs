@@ -22,7 +22,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, DefaultHasher, Hash, Hasher};
 
 /// A report whose values have been assigned to modules.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ResolvedReport {
     pub(super) agent: AgentId,
     /// The time that the report states.

@@ -1,4 +1,5 @@
-//! Passes requests for a site, such as test runs, to one of its pollers, and their responses back.
+//! Passes requests for a site, such as test runs, to one of its pollers, and their responses back. A request lasts until its
+//! requester disconnects.
 
 use super::sources::SourceSender;
 use elpis_monitor::site::site_of;
@@ -23,7 +24,11 @@ impl Switchboard {
     }
 
     pub(super) fn disconnect(&mut self, id: u64) {
-        self.pending.retain(|_, (requester, _)| *requester != id);
+        for ((poller, number), _) in self.pending.extract_if(.., |_, (requester, _)| *requester == id) {
+            if let Some(poller) = self.pollers.get(&poller) {
+                poller.send(&ToSource::PollerRequestEnded(number));
+            }
+        }
         let Some(poller) = self.pollers.remove(&id) else { return };
         for (_, (_, requester)) in self.pending.extract_if((id, 0)..=(id, u64::MAX), |_, _| true) {
             let why = format!("the poller {} has disconnected; try again", poller.node);
@@ -53,7 +58,7 @@ impl Switchboard {
                 poller.send(&ToSource::PollerRequest(self.last_number, payload));
             }
             ToDataServer::PollerResponse(number, payload) => {
-                let (_, requester) = self.pending.remove(&(id, number))?;
+                let (_, requester) = self.pending.get(&(id, number))?;
                 requester.send(&ToSource::SiteResponse(Ok((sender.node.to_string(), payload))));
             }
             other => return Some(other),

@@ -73,6 +73,7 @@ pub(super) enum SourceReport {
     TrapAlert(elpis_source_api::TrapAlertUpdate),
     Derived(elpis_source_api::DerivedReport),
     Pushed(Box<elpis_source_api::Pushed>),
+    File(Box<elpis_source_api::ReportFile>),
 }
 
 /// The sending half of a source's connection.
@@ -364,6 +365,7 @@ fn split_by_lane(
                         checks.push((checked, Some(details), None));
                     }
                     Reading::Pushed(pushed) => reports.push(SourceReport::Pushed(pushed)),
+                    Reading::File(file) => reports.push(SourceReport::File(file)),
                     Reading::Report(report) => reports.push(SourceReport::Agent(report)),
                     Reading::TrapAlert(update) => reports.push(SourceReport::TrapAlert(update)),
                     Reading::Derived(report) => reports.push(SourceReport::Derived(report)),

@@ -100,6 +100,7 @@ impl Reports {
             modules,
             replaced: Vec::new(),
             is_approved: true,
+            site: String::new(),
         });
         self.creates.park(parsed);
         ReportOutcome::Waiting

@@ -238,7 +238,8 @@ impl Engine {
             | SourceEvent::Accepting(_)
             | SourceEvent::Requeued
             | SourceEvent::Refused(_)
-            | SourceEvent::PollerRequest(..) => {}
+            | SourceEvent::PollerRequest(..)
+            | SourceEvent::PollerRequestEnded(_) => {}
         }
     }
 

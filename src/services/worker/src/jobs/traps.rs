@@ -9,6 +9,7 @@ use crate::job::JobError;
 use crate::{Job, JobResult, Requirements, RunContext, Schedule};
 use delivery::Delivery;
 use elpis_mib::MibIndex;
+use elpis_monitor::site::site_of;
 use elpis_monitor::trap::{AlertChanges, AlertKey, OidNames, TrapAlerts, TrapOrigin};
 use elpis_monitor::{Status, normalize_name};
 use elpis_panics::inherit_blocking;
@@ -159,8 +160,8 @@ fn evaluate(
 ) -> (TrapAlerts, EvaluatedTraps) {
     for row in traps {
         let earlier_updates = evaluated.changes.updates.len();
-        let alert =
-            alerts.evaluate(TrapOrigin { trap: &row.trap, agent: row.agent }, names, &mut evaluated.changes);
+        let origin = TrapOrigin { trap: &row.trap, agent: row.agent, site: site_of(&row.node) };
+        let alert = alerts.evaluate(origin, names, &mut evaluated.changes);
         evaluated.traps.push((row.id, alert));
         if let Some(rule) = find_cleared_rule(&evaluated.changes, earlier_updates) {
             evaluated.cleared_rules.insert(row.id, rule);

@@ -207,10 +207,7 @@ impl CredentialSet {
             return Err(format!("the credential {name} holds {content}"));
         }
         let refused = hosts.hosts.iter().find(|host| !credential.targets.allows_in(host, hosts.site));
-        let site = hosts.site.filter(|site| !site.is_empty());
-        match refused
-            .map(|host| site.map_or_else(|| host.clone(), |site| elpis_monitor::site::qualify(host, site)))
-        {
+        match refused.map(|host| elpis_monitor::site::qualify(host, hosts.site.unwrap_or_default())) {
             Some(target) => Err(format!(
                 "the credential {name} may not be sent to {target:?}; change the target, or add it to the \
                  credential's allowed targets"

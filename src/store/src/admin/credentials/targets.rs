@@ -177,7 +177,7 @@ impl AllowedTargets {
     }
 
     /// Like [`allows`](Self::allows), for a target in a site; `None` = in any one.
-    pub(super) fn allows_in(&self, target: &str, site: Option<&str>) -> bool {
+    pub(crate) fn allows_in(&self, target: &str, site: Option<&str>) -> bool {
         // Only `*` allows a target that is neither a plain name nor an address.
         let target =
             Target::parse(target).ok().filter(|_| !target.contains(['*', '/'])).unwrap_or(Target::Any);

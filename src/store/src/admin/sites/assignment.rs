@@ -9,7 +9,7 @@ use crate::db::scoped::BindScope;
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::{Scope, Store, StoreError, boxed};
-use elpis_monitor::site::selected_by;
+use elpis_monitor::site::{CLUSTER, selected_by};
 use elpis_monitor::{AgentId, AgentOverrides, GroupId};
 use sqlx::mysql::MySqlConnection;
 use std::collections::{BTreeSet, HashMap};
@@ -25,6 +25,8 @@ statements! {
     OWN_SITES = "SELECT a.id_group, o.own FROM tagent_own o JOIN tagent a ON a.id_agent=o.id_agent WHERE o.own LIKE '%\"site\":%'";
     ANY_CHECK = "SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v \
         STRAIGHT_JOIN tagent_module m ON m.id_agent=v.id WHERE m.id_module=2 AND m.delete_pending=0 LIMIT 1";
+    PLACE_NEW = "INSERT INTO tagent_own (id_agent, own) SELECT v.id, v.own FROM JSON_TABLE(?, '$[*]' COLUMNS \
+        (id INT UNSIGNED PATH '$[0]', own TEXT CHARACTER SET utf8mb4 PATH '$[1]')) v";
     GROUP_SIZES = "SELECT id_group, COUNT(*) FROM tagent GROUP BY id_group";
 }
 
@@ -54,14 +56,50 @@ pub(crate) async fn require_assignable(c: &mut MySqlConnection, settings: &[&str
     if names.is_empty() {
         return Ok(());
     }
-    let sites: Vec<(String, u32)> =
-        require_migrated::<75, _>(sqlx::query_as(SHARE_SITES).fetch_all(c).await)?;
-    let scope = CommandScope::current();
+    let (sites, scope) = (site_groups(c).await?, CommandScope::current());
     for name in names {
         let missing =
             || StoreError::field("site", format!("there is no site {name}; `elpis site list` shows them"));
-        let (_, group) = sites.iter().find(|(stored, _)| stored == name).ok_or_else(missing)?;
-        scope.require(*group, missing)?;
+        scope.require(*sites.get(name).ok_or_else(missing)?, missing)?;
+    }
+    Ok(())
+}
+
+/// Returns the group of each site, which is 0 if it has none, and keeps the sites from being deleted.
+pub(crate) async fn site_groups(c: &mut MySqlConnection) -> Result<HashMap<String, u32>, TxAbort> {
+    let sites: Vec<(String, u32)> =
+        require_migrated::<75, _>(sqlx::query_as(SHARE_SITES).fetch_all(c).await)?;
+    Ok(sites.into_iter().collect())
+}
+
+/// Returns the setting that puts an agent of a group into a site, where the empty name stands for none.
+pub(crate) async fn setting_in_group<'a>(
+    c: &mut MySqlConnection,
+    group: GroupId,
+    site: &'a str,
+) -> Result<&'a str, sqlx::Error> {
+    let is_inherited = group_pins(c).await?.site("", group) == site;
+    Ok(match site {
+        _ if is_inherited => "",
+        "" => CLUSTER,
+        site => site,
+    })
+}
+
+/// Gives their own site settings to agents that the running transaction has created.
+pub(crate) async fn place_new(
+    c: &mut MySqlConnection,
+    agents: &[(AgentId, &str)],
+) -> Result<(), sqlx::Error> {
+    let row = |(agent, site): &(AgentId, &str)| {
+        let own = AgentOverrides { site: (*site).to_owned(), ..AgentOverrides::default() };
+        serde_json::json!([agent.0, crate::db::json::encode(&own)])
+    };
+    if !agents.is_empty() {
+        sqlx::query(PLACE_NEW)
+            .bind(serde_json::Value::from_iter(agents.iter().map(row)).to_string())
+            .execute(c)
+            .await?;
     }
     Ok(())
 }
@@ -138,6 +176,12 @@ impl Store {
     #[boxed]
     pub async fn site_agent_counts(&self) -> Result<HashMap<String, u64>, StoreError> {
         read!(self, "counting the agents of sites", |c| Ok(count_agents(c, self.scope()).await?))
+    }
+
+    /// Returns the site of each of these agents, which the caller has read, given with its group; empty = none.
+    #[boxed]
+    pub async fn sites_of_agents(&self, agents: &[(AgentId, GroupId)]) -> Result<Vec<String>, StoreError> {
+        read!(self, "reading the sites of agents", |c| sites_of(c, agents).await)
     }
 
     /// Returns the site of a group's agents, unless they have their own; empty = none.

@@ -3,6 +3,7 @@
 use super::{Site, SiteRow, assignment, find_site, read_all};
 use crate::admin::groups::{self, COUNT_MEMBERS};
 use crate::db::command::lookup;
+use crate::db::entity::Cascade;
 use crate::db::named_object::Audited;
 use crate::db::schema_state::require_migrated;
 use crate::db::statements::statements;
@@ -194,6 +195,7 @@ impl Command for DeleteSite {
             ))
             .into());
         }
+        Cascade::SiteDeleted(&site.name).run(c).await?;
         sqlx::query(UNASSIGN_GROUPS).bind(&site.name).execute(&mut *c).await?;
         for sql in [DELETE_POLLERS, DELETE_SITE] {
             sqlx::query(sql).bind(site.id).execute(&mut *c).await?;

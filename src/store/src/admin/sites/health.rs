@@ -6,6 +6,8 @@ use super::{Poller, SiteRow};
 const MAX_STATUS_AGE_S: i64 = 10;
 /// Results that wait for longer than this many seconds are a replay, during which alerts wait too.
 const MAX_DELAY_S: u32 = 10;
+/// Results that are later than this many seconds no longer show the present.
+const OUTDATED_AFTER_S: u32 = 300;
 /// Due checks that wait for longer than this many seconds are a problem.
 const MAX_LAG_S: u32 = 60;
 
@@ -32,7 +34,12 @@ impl Poller {
     pub fn loss(&self) -> Option<String> {
         let (name, status) = (&self.name, &self.status);
         match (status.overflowed_results, status.mistimed_results, status.damaged_files) {
-            (0, 0, 0) => None,
+            (0, 0, 0) => (status.lost_traps > 0).then(|| {
+                format!(
+                    "The poller {name} has discarded {count} traps, because they arrived too fast or could not be buffered; find the device that floods it",
+                    count = status.lost_traps
+                )
+            }),
             (0, 0, _) => Some(format!(
                 "The poller {name} has lost results in a damaged buffer file; check its disk and power"
             )),
@@ -60,12 +67,22 @@ impl Poller {
             () if self.status.lag_s > MAX_LAG_S => Some(format!(
                 "The poller {name} cannot keep up with its checks; add another, or lengthen their intervals"
             )),
+            () if !self.status.trap_error.is_empty() => {
+                Some(format!("The traps of the poller {name} cannot be stored: {}", self.status.trap_error))
+            }
             () => None,
         })
     }
 }
 
 impl SiteRow {
+    /// Returns whether the results of some of the site's checks are so late that their statuses mean nothing.
+    pub fn is_outdated(&self, now: i64) -> bool {
+        self.pollers.iter().any(|one| {
+            one.is_connected(now) && one.status.checks > 0 && one.status.delay_s > OUTDATED_AFTER_S
+        })
+    }
+
     /// Returns the site's health at the cluster time `now`.
     pub fn health(&self, now: i64) -> SiteHealth {
         if self.pollers.is_empty() {
@@ -104,8 +121,18 @@ mod tests {
             (&[&well, &gone], "is not connected; start"),
             (&[&gone, &full], "discarded 7 results"),
             (&[&late], "arrive late"),
+            (&[&poller(995, PollerStatus { lost_traps: 3, ..PollerStatus::default() })], "discarded 3 traps"),
         ] {
             assert!(health(pollers).contains(expected), "{}", health(pollers));
+        }
+        for (last_seen, checks, delay_s, expected) in
+            [(995, 1, 301, true), (995, 0, 301, false), (995, 1, 300, false), (900, 1, 301, false)]
+        {
+            let pollers = vec![
+                well.clone(),
+                poller(last_seen, PollerStatus { checks, delay_s, ..PollerStatus::default() }),
+            ];
+            assert_eq!(SiteRow { pollers, ..SiteRow::default() }.is_outdated(1_000), expected);
         }
     }
 }

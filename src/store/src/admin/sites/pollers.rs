@@ -64,6 +64,10 @@ pub struct PollerStatus {
     pub mistimed_results: u64,
     /// The number of buffer files that it has recently found damaged.
     pub damaged_files: u64,
+    /// The number of traps that it has recently discarded.
+    pub lost_traps: u64,
+    /// Why its traps cannot be stored; empty = they can.
+    pub trap_error: String,
 }
 
 /// An enrolled poller. Times are Unix seconds.

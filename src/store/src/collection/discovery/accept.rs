@@ -4,6 +4,7 @@ mod plan;
 
 use super::{Host, Task, decode, hosts, known_agents, tasks};
 use crate::admin::credentials;
+use crate::admin::sites::assignment::setting_in_group;
 use crate::collection::policies::{TemplateGrant, assign_templates};
 use crate::db::agent_overrides;
 use crate::db::changes::write::record_change;
@@ -11,7 +12,7 @@ use crate::db::command::{CommandScope, denied, json_ids};
 use crate::db::statements::statements;
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::default_agent;
-use crate::monitoring::agents::create::{add_modules_to, insert_agents};
+use crate::monitoring::agents::create::{add_modules_to, insert_agents_in_sites};
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, StoreError};
 use async_trait::async_trait;
 use elpis_monitor::check::definition;
@@ -124,14 +125,18 @@ async fn prepare<'a>(
 }
 
 /// Fails unless the caller may use each credential, and each may be sent to its hosts.
-async fn verify_credentials(c: &mut MySqlConnection, new: &[NewAgent<'_>]) -> Result<(), TxAbort> {
+async fn verify_credentials(
+    c: &mut MySqlConnection,
+    new: &[NewAgent<'_>],
+    site: &str,
+) -> Result<(), TxAbort> {
     let names: BTreeSet<String> =
         new.iter().flat_map(|one| one.proposal.credentials.iter().cloned()).collect();
     let usable = credentials::lock_shared(c, &names).await?;
     for NewAgent { proposal, agent, .. } in new {
         for name in &proposal.credentials {
             match usable.get(name) {
-                Some(credential) if credential.targets.allows(&agent.address) => {}
+                Some(credential) if credential.targets.allows_in(&agent.address, Some(site)) => {}
                 None if CommandScope::current().is_limited() => {
                     return Err(denied(&format!(
                         "the checks of {} need a credential that is not yours",
@@ -159,7 +164,8 @@ async fn link_parents(
     created: &BTreeSet<AgentId>,
 ) -> Result<Vec<AuditChange>, TxAbort> {
     let scope = CommandScope::current();
-    let (hosts, agents) = (hosts::list(c, task.id, &scope.view).await?, known_agents::load(c).await?);
+    let hosts = hosts::list(c, task.id, &scope.view).await?;
+    let (agents, _) = known_agents::load(c, task.settings.scanned_site()).await?;
     let mut links = plan::parent_links(&hosts, &agents, created);
     let overrides =
         agent_overrides::load_by_ids(c, &json_ids(links.iter().map(|(child, _)| child.id.0))).await?;
@@ -241,14 +247,19 @@ impl Command for AcceptHosts {
         sqlx::query(LOCK_ALL_TASKS).fetch_all(&mut *c).await?;
         let task = tasks::lock(c, &self.task).await?;
         let hosts = hosts::list(c, task.id, &CommandScope::current().view).await?;
-        let reserved: Vec<String> = sqlx::query_scalar(RESERVED_NAMES).fetch_all(&mut *c).await?;
-        let plan::Plan { named, existing } =
-            plan::match_hosts(&hosts, &self.hosts, &known_agents::load(c).await?, &reserved);
+        let site = task.settings.scanned_site();
+        let (known, mut reserved) = known_agents::load(c, site).await?;
+        reserved.extend(sqlx::query_scalar::<_, String>(RESERVED_NAMES).fetch_all(&mut *c).await?);
+        let plan::Plan { named, existing } = plan::match_hosts(&hosts, &self.hosts, &known, &reserved);
 
         let mut new = prepare(c, &task, named, now).await?;
-        verify_credentials(c, &new).await?;
+        verify_credentials(c, &new, site).await?;
         let agents: Vec<Agent> = new.iter().map(|one| one.agent.clone()).collect();
-        for (one, id) in new.iter_mut().zip(insert_agents(c, &agents, "discovery", now).await?) {
+        // The agents are checked from where they were found, even if the group has been given another site since.
+        let sites = vec![setting_in_group(c, task.group, site).await?; agents.len()];
+        for (one, id) in
+            new.iter_mut().zip(insert_agents_in_sites(c, &agents, &sites, "discovery", now).await?)
+        {
             one.agent.id = id;
         }
         let links = new.iter().map(|one| vec![one.host.id, one.agent.id.0, one.agent.id.0]);

@@ -1,12 +1,13 @@
 //! The command that starts to monitor one host, and the read that says who would be notified about it.
 
 use crate::admin::credentials::SaveCredential;
+use crate::admin::sites::assignment::{require_assignable, setting_in_group, sites_of};
 use crate::collection::checks::{AddChecks, NewCheck};
 use crate::collection::policies::SavePolicies;
 use crate::db::command::{CommandScope, agent_scope, denied, lookup};
 use crate::db::transaction::TxAbort;
 use crate::monitoring::agents::commands::{AddAgent, default_agent};
-use crate::monitoring::agents::create::insert_agents;
+use crate::monitoring::agents::create::{agents_by_name, insert_agents_in_sites};
 use crate::{Applied, AuditAction, AuditChange, Command, GroupTargets, ScopedStore, StoreError, boxed};
 use async_trait::async_trait;
 use elpis_monitor::alert::{Condition, Rule, RuleChannel, name_list};
@@ -22,6 +23,8 @@ pub struct AddHost<'a> {
     pub address: String,
     /// The name of the agent's group.
     pub group: String,
+    /// The site in which the host was probed, and in which the agent must be; empty = none, `None` = it was not probed.
+    pub site: Option<String>,
     /// The operating system of a new agent (`tconfig_os.id_os`) and its own description, if they are known.
     pub system: Option<(u16, String)>,
     /// A new credential, which the checks and policies may name. The group owns it.
@@ -52,7 +55,14 @@ impl Command for AddHost<'_> {
         let group = lookup::writable_group(c, &self.group).await?;
         agent_scope::claim_for_checks(c, &[self.name.as_str()], &self.group).await?;
         let (mut output, mut affected) = (Vec::new(), Vec::new());
-        if lookup::exact_agent(c, &self.name).await?.is_none() {
+        if let Some(agent) = agents_by_name(c, &[self.name.as_str()]).await?.into_values().next() {
+            if let Some(site) = &self.site
+                && sites_of(c, &[(agent.id, agent.group)]).await? != [site.as_str()]
+            {
+                let text = "an agent in another site has this name; choose another name";
+                return Err(StoreError::field("agent", text).into());
+            }
+        } else {
             if name_list::has_tags(&self.name) {
                 let text = "enter the name of one agent; only a policy can select by tags";
                 return Err(StoreError::field("agent", text).into());
@@ -61,7 +71,12 @@ impl Command for AddHost<'_> {
             if let Some(system) = self.system.clone() {
                 (agent.os, agent.os_version) = system;
             }
-            let ids = insert_agents(c, &[agent], "the console", now).await?;
+            let own = match &self.site {
+                Some(site) => setting_in_group(c, group, site).await?,
+                None => "",
+            };
+            require_assignable(c, &[own]).await?;
+            let ids = insert_agents_in_sites(c, &[agent], &[own], "the console", now).await?;
             // Another writer may have created the agent in the meantime.
             agent_scope::require_ids(c, &ids).await?;
             let added = |id: AgentId| AuditChange::new(AuditAction::Added, "agent", id.0, &self.name);

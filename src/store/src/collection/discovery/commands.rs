@@ -6,6 +6,8 @@
 use super::tasks::{self, audit};
 use super::{HostState, TASK_SETTINGS, Task, TaskSettings, hosts};
 use crate::admin::credentials::{self, SaveCredential};
+use crate::admin::pinning::group_pins;
+use crate::admin::sites::assignment::require_assignable;
 use crate::db::audit::values;
 use crate::db::command::{CommandScope, DEFAULT_GROUP, denied, json_ids, writable_group};
 use crate::db::named_object::{explain_duplicate, invalid};
@@ -147,6 +149,18 @@ impl Command for SaveTask {
             affected = credential.apply(c, now).await?.affected;
         }
         verify_credentials(c, &settings).await?;
+        // A task that only stays in its group must not start to scan another network.
+        if settings.site.is_empty()
+            && (stored.is_none() || (&settings.site, &settings.group) != (&before.site, &before.group))
+        {
+            let group = resolve_group(c, &settings.group).await?;
+            settings.site = group_pins(c).await?.site("", group).to_owned();
+        }
+        require_assignable(c, &[&settings.site]).await?;
+        if let Some(task) = stored.as_ref().filter(|_| settings.scanned_site() != before.scanned_site()) {
+            // Their addresses are those of other hosts now.
+            sqlx::query(DELETE_HOSTS).bind(task.id).execute(&mut *c).await?;
+        }
         self.write(c, stored.as_ref(), &settings, address_count, now).await?;
 
         // The stored task has the group's canonical name.
@@ -305,6 +319,12 @@ pub(crate) async fn names_using_credential(
         if view.contains(task.group.0) { task.settings.name } else { "(another group's)".to_owned() }
     };
     Ok(tasks.filter(|task| task.settings.credentials().contains(&credential)).map(name).collect())
+}
+
+/// Returns the name of a task that scans a site.
+pub(super) async fn task_in_site(c: &mut MySqlConnection, site: &str) -> Result<Option<String>, sqlx::Error> {
+    let mut tasks = tasks::list(c, &Scope::All).await?.into_iter();
+    Ok(tasks.find(|task| task.settings.site == site).map(|task| task.settings.name))
 }
 
 /// Lets this cluster run the tasks of the cluster that was backed up. Returns whether a restore had paused any.

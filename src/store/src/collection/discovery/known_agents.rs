@@ -34,13 +34,21 @@ pub struct KnownAgent {
 
 type AgentRow = (u32, String, String, u32, u32, Option<String>, Option<String>);
 
-pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sqlx::Error> {
+/// Returns the agents of a site, where the empty name stands for the cluster's own network, and the names of all others.
+pub(super) async fn load(
+    c: &mut MySqlConnection,
+    scanned: &str,
+) -> Result<(Vec<KnownAgent>, Vec<String>), sqlx::Error> {
     let rows: Vec<AgentRow> = sqlx::query_as(AGENTS).fetch_all(&mut *c).await?;
     let groups = crate::admin::pinning::group_pins(c).await?;
     let multihomed: Vec<(u32, String)> = sqlx::query_as(MULTIHOMED).fetch_all(c).await?;
     let multihomed: HashMap<u32, String> = multihomed.into_iter().collect();
-    let mut agents = Vec::with_capacity(rows.len());
+    let (mut agents, mut elsewhere) = (Vec::new(), Vec::new());
     for (id, name, address, group, parent, reported, site) in rows {
+        if groups.site(site.as_deref().unwrap_or_default(), elpis_monitor::GroupId(group)) != scanned {
+            elsewhere.push(name);
+            continue;
+        }
         let reported: Vec<String> = reported.as_deref().map(decode).transpose()?.unwrap_or_default();
         let texts = [&address, &name].into_iter().chain(&reported);
         let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.trim().parse().ok()).collect();
@@ -48,19 +56,15 @@ pub(super) async fn load(c: &mut MySqlConnection) -> Result<Vec<KnownAgent>, sql
             addresses.extend(decode::<HostSummary>(summary)?.addresses);
         }
         addresses.dedup();
-        // The nodes scan their own network, where a site's addresses are other hosts'.
-        if !groups.site(site.as_deref().unwrap_or_default(), elpis_monitor::GroupId(group)).is_empty() {
-            addresses.clear();
-        }
         agents.push(KnownAgent { id: AgentId(id), name, addresses, group, parent: AgentId(parent) });
     }
-    Ok(agents)
+    Ok((agents, elsewhere))
 }
 
 impl Store {
-    /// Returns all agents, for matching them with discovered hosts.
+    /// Returns the agents of a site, for matching them with discovered hosts; empty = those that have none.
     #[boxed]
-    pub async fn known_agents(&self) -> Result<Vec<KnownAgent>, StoreError> {
-        read!(self, "reading the addresses of agents", |c| Ok(load(c).await?))
+    pub async fn known_agents(&self, site: &str) -> Result<Vec<KnownAgent>, StoreError> {
+        read!(self, "reading the addresses of agents", |c| Ok(load(c, site).await?.0))
     }
 }

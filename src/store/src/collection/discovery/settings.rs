@@ -6,6 +6,7 @@ use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::setting::{
     FieldType, Invalid, Setting, check_length, format_bool, parse_bool, parse_line, parse_u32,
 };
+use elpis_monitor::site::{parse_setting, selected_by};
 use elpis_monitor::tags::Tags;
 use elpis_monitor::time::{Unit, format_duration, parse_duration_in};
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,9 @@ pub struct TaskSettings {
     /// The tags of the agents that the task creates.
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
+    /// The site setting. Saving a task replaces an empty one with its group's site, if that has one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub site: String,
 }
 
 impl Default for TaskSettings {
@@ -100,6 +104,7 @@ impl Default for TaskSettings {
             accept_templates: Vec::new(),
             accept_names: Vec::new(),
             tags: Tags::default(),
+            site: String::new(),
         }
     }
 }
@@ -109,6 +114,11 @@ impl TaskSettings {
     pub const DEFAULT_RATE: u32 = 500;
     /// The highest number of probes per second.
     pub const MAX_RATE: u32 = 10_000;
+
+    /// Returns the site whose pollers scan, and which gets the agents; empty = the cluster's nodes scan.
+    pub fn scanned_site(&self) -> &str {
+        selected_by(&self.site)
+    }
 
     /// Returns whether a new host is accepted without review.
     pub fn accepts(&self, host: &HostSummary) -> bool {
@@ -311,6 +321,16 @@ pub static TASK_SETTINGS: &[Setting<TaskSettings>] = &[
         FieldType::Text,
         |task| task.accept_names.join(", "),
         |task, input| parse_list(input).map(|list| task.accept_names = list),
+    ),
+    setting(
+        [
+            "site",
+            "Site",
+            "The site whose pollers scan, and which gets the new agents; cluster = the nodes scan; empty = that of the group",
+        ],
+        FieldType::Text,
+        |task| task.site.clone(),
+        |task, input| parse_setting(input).map(|site| task.site = site),
     ),
 ];
 

@@ -1,5 +1,6 @@
 //! Creates agents and modules, many in one transaction.
 
+use crate::admin::sites::assignment::{place_new, site_groups};
 use crate::db::bulk::{Binder, Bulk, KEYS_PER_QUERY, in_list_sql, pad_keys, truncate};
 #[cfg(feature = "testdb")]
 use crate::db::changes::write::{CHANGES, SCHEDULE};
@@ -7,6 +8,7 @@ use crate::db::changes::write::{record_change, schedule};
 use crate::db::columns::{
     self, MODULE_PLACEHOLDERS, Reader, agent_columns, bind_module, module_columns, module_names,
 };
+use crate::db::command::DEFAULT_GROUP;
 use crate::db::encryption::modules::{decrypt_modules, encrypt_modules};
 use crate::db::error::{DUPLICATE, number};
 use crate::db::keep_alive::KeepAlive;
@@ -16,7 +18,7 @@ use crate::db::transaction::{MAX_CONFLICT_RETRIES, TxAbort, fenced};
 use crate::{CommitError, LoadedAgent, Store, StoreError, Writer, boxed};
 use elpis_monitor::tags::Tags;
 use elpis_monitor::{
-    Agent, AgentId, Event, EventType, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
+    Agent, AgentId, Event, EventType, GroupId, Module, ModuleId, ModuleState, Severity, Shard, StatusCounts,
     effective_interval, normalize_name,
 };
 use elpis_regex::Budget;
@@ -95,6 +97,9 @@ pub enum CreateRequest {
     /// An agent with its modules. If an agent of that name already exists, only the missing modules are
     /// created.
     Agent(Box<Agent>, Vec<Module>),
+    /// The same, for an agent that has reported to a poller of this site. A new one is put into the site, and into the site's
+    /// group unless it has been given another.
+    SiteAgent(String, Box<Agent>, Vec<Module>),
     /// Modules of an existing agent. Those whose name already exists are not created again.
     Modules(AgentId, Vec<Module>),
 }
@@ -152,7 +157,9 @@ impl Store {
                 Ok(result) => {
                     for (at, (agent, modules)) in part.into_iter().zip(result) {
                         match requests[at] {
-                            CreateRequest::Agent(..) => drop(agents.insert(at, agent)),
+                            CreateRequest::Agent(..) | CreateRequest::SiteAgent(..) => {
+                                agents.insert(at, agent);
+                            }
                             CreateRequest::Modules(..) => {
                                 results[at] = Some(Ok(Created::Modules(agent, modules)));
                             }
@@ -194,8 +201,19 @@ impl Store {
 
 impl CreateRequest {
     fn modules(&self) -> &[Module] {
-        let (CreateRequest::Agent(_, modules) | CreateRequest::Modules(_, modules)) = self;
+        let (CreateRequest::Agent(_, modules)
+        | CreateRequest::SiteAgent(.., modules)
+        | CreateRequest::Modules(_, modules)) = self;
         modules
+    }
+
+    /// Returns the agent to create, and its site; empty = none.
+    fn new_agent(&self) -> Option<(&Agent, &str)> {
+        match self {
+            CreateRequest::Agent(agent, _) => Some((agent, "")),
+            CreateRequest::SiteAgent(site, agent, _) => Some((agent, site)),
+            CreateRequest::Modules(..) => None,
+        }
     }
 
     /// Performs the validation that needs no database access.
@@ -205,7 +223,7 @@ impl CreateRequest {
             let name = truncate(name, 40);
             StoreError::invalid(format!("the {kind} name {name:?} must have 1 to {max} characters"))
         };
-        if let CreateRequest::Agent(agent, _) = self
+        if let Some((agent, _)) = self.new_agent()
             && is_invalid(&agent.name, MAX_AGENT_NAME_CHARS)
         {
             return Err(name_error("agent", &agent.name, MAX_AGENT_NAME_CHARS));
@@ -223,14 +241,20 @@ async fn create_all(
     by: &str,
     now: i64,
 ) -> Result<Vec<(AgentId, Vec<Module>)>, TxAbort> {
-    let agent = |requests: &&CreateRequest| match requests {
-        CreateRequest::Agent(agent, _) => Some((**agent).clone()),
-        CreateRequest::Modules(..) => None,
-    };
-    let agents: Vec<Agent> = requests.iter().filter_map(agent).collect();
-    let mut agent_ids = insert_agents(c, &agents, by, now).await?.into_iter();
+    let (mut agents, sites): (Vec<Agent>, Vec<&str>) =
+        requests.iter().filter_map(|one| one.new_agent()).map(|(agent, site)| (agent.clone(), site)).unzip();
+    if sites.iter().any(|site| !site.is_empty()) {
+        let groups = site_groups(c).await?;
+        for (agent, site) in agents.iter_mut().zip(&sites).filter(|(_, site)| !site.is_empty()) {
+            let group = *groups.get(*site).ok_or_else(|| StoreError::NotFound(format!("site {site}")))?;
+            if group != 0 && agent.group == DEFAULT_GROUP {
+                agent.group = GroupId(group);
+            }
+        }
+    }
+    let mut agent_ids = insert_agents_in_sites(c, &agents, &sites, by, now).await?.into_iter();
     let agent_id = |requests: &&CreateRequest| match requests {
-        CreateRequest::Agent(..) => agent_ids.next(),
+        CreateRequest::Agent(..) | CreateRequest::SiteAgent(..) => agent_ids.next(),
         CreateRequest::Modules(id, _) => Some(*id),
     };
     let ids: Vec<AgentId> = requests.iter().filter_map(agent_id).collect();
@@ -256,6 +280,17 @@ pub(crate) async fn insert_agent(
 pub(crate) async fn insert_agents(
     c: &mut MySqlConnection,
     agents: &[Agent],
+    by: &str,
+    now: i64,
+) -> Result<Vec<AgentId>, TxAbort> {
+    insert_agents_in_sites(c, agents, &[], by, now).await
+}
+
+/// Like [`insert_agents`], and gives each new agent the site setting at its index, unless that is empty.
+pub(crate) async fn insert_agents_in_sites(
+    c: &mut MySqlConnection,
+    agents: &[Agent],
+    sites: &[&str],
     by: &str,
     now: i64,
 ) -> Result<Vec<AgentId>, TxAbort> {
@@ -292,6 +327,14 @@ pub(crate) async fn insert_agents(
     if !new.is_empty() {
         COUNT_ROWS.run(c, &new, |_| 8, |q, agent| q.add(agent.id.0)).await?;
         crate::db::tags::store_for_new_agents(c, tags).await?;
+        // Of several requests for one name, the first has been inserted.
+        let sites: HashMap<&str, &str> =
+            agents.iter().zip(sites).rev().map(|(agent, site)| (name_key(&agent.name), *site)).collect();
+        let mut placed = Vec::from_iter(
+            new.iter().filter_map(|agent| Some((agent.id, *sites.get(name_key(&agent.name))?))),
+        );
+        placed.retain(|(_, site)| !site.is_empty());
+        place_new(c, &placed).await?;
         record_change(c, new.iter().copied()).await?;
         let events: Vec<Event> = new.iter().map(|agent| new_agent_event(agent, by, now)).collect();
         crate::db::events::insert(c, &events).await?;

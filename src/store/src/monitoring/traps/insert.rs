@@ -1,4 +1,4 @@
-//! Stores received traps, and what each node's trap server reports about itself.
+//! Stores received traps, and what each trap server reports about itself. A poller takes the place of a node.
 
 use super::claims::Holder;
 use super::sources::{Claims, Lookup};
@@ -9,6 +9,7 @@ use crate::db::schema_state::until_migrated;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, StoreError, Writer, boxed};
+use elpis_monitor::site::site_of;
 use elpis_monitor::trap::{ReceiverStatistics, StormNotice, Trap, loss_event};
 use elpis_monitor::{AgentId, Event, GroupId};
 use sqlx::mysql::MySqlConnection;
@@ -100,13 +101,14 @@ async fn insert(
     let has_rules = sqlx::query(ANY_RULE).fetch_optional(&mut *c).await?.is_some();
     let sources = rows.iter().map(|row| row.trap.source.as_str()).collect();
     let report_at = rows.last().map(|row| row.trap.received_ms.div_euclid(1000));
-    let agents = Lookup { index, entered: BTreeSet::new(), report_at }.holders(c, sources).await?;
+    let agents =
+        Lookup { index, entered: BTreeSet::new(), report_at }.holders_in(c, site_of(node), sources).await?;
     let bind = |b: &mut Binder, Encoded { trap, key, variables, .. }: &Encoded<'_>| {
         b.add(key.as_slice());
         b.add(trap.received_ms);
         b.add(truncate(node, 100));
         b.add(truncate(&trap.source, 64));
-        b.add(agents.get(&trap.source).map_or(0, |holder| holder.agent));
+        b.add(agents.get(trap.source.as_str()).map_or(0, |holder| holder.agent));
         b.add(trap.version.as_str());
         b.add(trap.is_inform);
         b.add(storable_oid(&trap.oid));
@@ -144,9 +146,11 @@ async fn record(
     let mut events: Vec<Event> = Vec::new();
     if !listed.is_empty() {
         let sources = listed.iter().map(|storm| storm.source.as_str()).collect();
-        let agents = Lookup { index, entered: BTreeSet::new(), report_at: None }.holders(c, sources).await?;
+        let agents = Lookup { index, entered: BTreeSet::new(), report_at: None }
+            .holders_in(c, site_of(node), sources)
+            .await?;
         for storm in listed {
-            let Holder { agent, group, .. } = agents.get(&storm.source).copied().unwrap_or_default();
+            let Holder { agent, group, .. } = agents.get(storm.source.as_str()).copied().unwrap_or_default();
             events.push(Event { agent: AgentId(agent), group: GroupId(group), ..storm.event(node, now) });
         }
     }

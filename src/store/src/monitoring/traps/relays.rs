@@ -5,6 +5,7 @@ use super::sources::{Claims, Lookup};
 use crate::db::events;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Store, Writer, boxed};
+use elpis_monitor::site::qualify;
 use elpis_monitor::trap::{Trap, TrustedRelays};
 use elpis_monitor::{AgentId, Event, GroupId};
 use sqlx::mysql::MySqlConnection;
@@ -24,8 +25,8 @@ type Route = (String, String);
 #[derive(Debug, Default)]
 pub struct ReportedRelays(HashMap<ReportKey, i64>);
 
-fn route(trap: &Trap) -> Option<Route> {
-    trap.named_device().map(|device| (trap.source.clone(), device.to_string()))
+fn route(trap: &Trap, site: &str) -> Option<Route> {
+    trap.named_device().map(|device| (qualify(&trap.source, site), qualify(&device.to_string(), site)))
 }
 
 /// Returns the event about an unlisted relay. `receiver` is the named device's agent, if that gets the trap.
@@ -72,17 +73,17 @@ async fn examine(
 
 impl Store {
     /// Makes the device that a trap names its source, where [`TrustedRelays::decide`] accepts that. Uses the database only
-    /// if there is such a trap.
+    /// if there is such a trap. `site` is where the traps were received; empty = none.
     #[boxed]
     pub async fn attribute_relayed_traps(
         &self,
         w: &Writer,
         relays: &TrustedRelays,
         reported: &mut ReportedRelays,
-        traps: &mut [Trap],
+        (site, traps): (&str, &mut [Trap]),
         now: i64,
     ) -> Result<(), CommitError> {
-        let routes: BTreeSet<Route> = traps.iter().filter_map(route).collect();
+        let routes: BTreeSet<Route> = traps.iter().filter_map(|trap| route(trap, site)).collect();
         if routes.is_empty() {
             return Ok(());
         }
@@ -95,7 +96,7 @@ impl Store {
         reported.0.extend(keys.into_iter().map(|key| (key, now)));
         for trap in traps {
             if let Some(device) = trap.named_device()
-                && accepted.contains(&(trap.source.clone(), device.to_string()))
+                && route(trap, site).is_some_and(|route| accepted.contains(&route))
             {
                 trap.attribute_to(device);
             }

@@ -1,6 +1,7 @@
 //! Records which agent gets the traps from each address, so that no other group can take them by using it too.
 //!
-//! An address is recorded when a user enters it, when a trap comes from it, and by housekeeping.
+//! An address is recorded when a user enters it, when a trap comes from it, and by housekeeping. In a site, it is
+//! [qualified](qualify).
 
 use super::claims::{Claim, Holder, Origin, choose, rival};
 use crate::db::bulk::{Binder, Bulk};
@@ -11,6 +12,7 @@ use crate::db::pool::read;
 use crate::db::statements::statements;
 use crate::db::transaction::{TxAbort, fenced};
 use crate::{CommitError, Scope, Store, StoreError, Writer};
+use elpis_monitor::site::{qualify, without_site};
 use elpis_monitor::{AgentSettings, Event, GroupId};
 use serde_json::json;
 use sqlx::mysql::MySqlConnection;
@@ -44,8 +46,8 @@ statements! {
         COLLATE utf8mb4_unicode_520_ci PATH '$')) v STRAIGHT_JOIN tagent a ON a.address=v.address";
     ALL_HOLDERS = "SELECT address, id_agent, id_group, id_reported_agent FROM ttrap_source";
     HOLDERS = "SELECT s.address, s.id_agent, s.id_group, s.id_reported_agent FROM JSON_TABLE(?, '$[*]' COLUMNS (address \
-        VARCHAR(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v STRAIGHT_JOIN ttrap_source s ON s.address=v.address";
-    DELETE = "DELETE s FROM JSON_TABLE(?, '$[*]' COLUMNS (address VARCHAR(64) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin \
+        VARCHAR(80) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v STRAIGHT_JOIN ttrap_source s ON s.address=v.address";
+    DELETE = "DELETE s FROM JSON_TABLE(?, '$[*]' COLUMNS (address VARCHAR(80) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin \
         PATH '$')) v STRAIGHT_JOIN ttrap_source s ON s.address=v.address";
 }
 
@@ -80,10 +82,7 @@ async fn read_claims(c: &mut MySqlConnection, ids: Option<String>) -> Result<Cla
     let list = |json: Option<String>| json.map_or(Ok(Vec::new()), |json| super::from_json(&json));
     for (agent, name, group, is_disabled, main, entered, reported, site) in rows {
         keep_alive.tick(c).await?;
-        // The nodes receive traps from their own network, where the address is another host's.
-        if !groups.site(site.as_deref().unwrap_or_default(), GroupId(group)).is_empty() {
-            continue;
-        }
+        let site = groups.site(site.as_deref().unwrap_or_default(), GroupId(group));
         for (origin, addresses) in [
             (Origin::Main, vec![main]),
             (Origin::Entered, list(entered)?),
@@ -91,7 +90,7 @@ async fn read_claims(c: &mut MySqlConnection, ids: Option<String>) -> Result<Cla
         ] {
             for address in addresses.iter().filter_map(|text| canonical(text)) {
                 let claim = Claim { agent, name: name.clone(), group, is_disabled, origin, is_new: false };
-                claims.entry(address).or_default().push(claim);
+                claims.entry(qualify(&address, site)).or_default().push(claim);
             }
         }
     }
@@ -133,8 +132,9 @@ impl Lookup<'_> {
         addresses: &BTreeSet<&str>,
         holders: &Holders,
     ) -> Result<Claims, sqlx::Error> {
+        let plain = BTreeSet::from_iter(addresses.iter().map(|one| without_site(one)));
         let mut ids: Vec<u32> =
-            sqlx::query_scalar(BY_MAIN_ADDRESS).bind(json!(addresses).to_string()).fetch_all(&mut *c).await?;
+            sqlx::query_scalar(BY_MAIN_ADDRESS).bind(json!(plain).to_string()).fetch_all(&mut *c).await?;
         ids.extend(addresses.iter().filter_map(|one| self.index.get(*one)).flatten().map(|one| one.agent));
         ids.extend(holders.values().flat_map(|one| [one.agent, one.reported_rival]));
         ids.extend(self.entered.iter().map(|(_, agent)| *agent));
@@ -145,6 +145,19 @@ impl Lookup<'_> {
             }
         }
         Ok(claims)
+    }
+
+    /// Like [`Lookup::holders`], for the plain addresses of one site; empty = none.
+    pub(super) async fn holders_in<'b>(
+        &self,
+        c: &mut MySqlConnection,
+        site: &str,
+        addresses: Vec<&'b str>,
+    ) -> Result<HashMap<&'b str, Holder>, TxAbort> {
+        let qualified: HashMap<String, &str> =
+            addresses.into_iter().map(|one| (qualify(one, site), one)).collect();
+        let holders = self.holders(c, qualified.keys().map(String::as_str).collect()).await?;
+        Ok(holders.into_iter().filter_map(|(key, holder)| Some((*qualified.get(&key)?, holder))).collect())
     }
 
     /// Returns the holder of each of these addresses that an agent has.
@@ -202,9 +215,9 @@ async fn write(
     SAVE.run(c, changed, |_| 80, bind).await
 }
 
-/// The addresses that a command gives to agents.
+/// The addresses that a command gives to agents, each with the agent's ID, own site setting and group.
 #[derive(Default)]
-pub(crate) struct EnteredAddresses(BTreeSet<(String, u32)>);
+pub(crate) struct EnteredAddresses(Vec<(String, u32, String, GroupId)>);
 
 impl EnteredAddresses {
     /// Adds those that an agent has gained.
@@ -217,9 +230,9 @@ impl EnteredAddresses {
                 .filter_map(|text| canonical(text))
                 .collect()
         };
-        self.0.extend(
-            addresses(after).difference(&addresses(before)).map(|one| (one.clone(), after.agent.id.0)),
-        );
+        let entry =
+            |one: &String| (one.clone(), after.agent.id.0, after.overrides.site.clone(), after.agent.group);
+        self.0.extend(addresses(after).difference(&addresses(before)).map(entry));
     }
 
     /// Records who gets their traps, after the agents were written.
@@ -230,7 +243,13 @@ impl EnteredAddresses {
         // A reported address yields to an editor of all groups, so that an import need not search for those.
         let is_limited = CommandScope::current().is_limited();
         let index = if is_limited { read_claims(c, None).await? } else { Claims::new() };
-        let lookup = Lookup { index: &index, entered: self.0, report_at: is_limited.then_some(now) };
+        let groups = crate::admin::pinning::group_pins(c).await?;
+        let entered = self
+            .0
+            .iter()
+            .map(|(address, agent, own, group)| (qualify(address, groups.site(own, *group)), *agent));
+        let lookup =
+            Lookup { index: &index, entered: entered.collect(), report_at: is_limited.then_some(now) };
         let addresses = lookup.entered.iter().map(|(address, _)| address.as_str()).collect();
         lookup.holders(c, addresses).await.map(drop)
     }

@@ -197,6 +197,15 @@ pub(crate) struct PollerOptions {
     /// Run plugin and WMI checks through the plugin server at this socket. Without it, they are refused
     #[arg(long, value_name = "PATH")]
     pub(crate) plugin_socket: Option<PathBuf>,
+    /// Receive the site's SNMP traps on this UDP address, such as 0.0.0.0:162
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) trap_listen: Option<std::net::SocketAddr>,
+    /// Receive the reports of the site's software agents on this TCP address, such as 0.0.0.0:41121
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    pub(crate) tentacle_listen: Option<std::net::SocketAddr>,
+    /// File with the password that those agents must send
+    #[arg(long, value_name = "FILE", requires = "tentacle_listen")]
+    pub(crate) tentacle_password_file: Option<PathBuf>,
 }
 
 /// Parses a console's address, also as a URL, into `HOST:PORT`.

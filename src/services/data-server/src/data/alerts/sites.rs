@@ -18,6 +18,8 @@ pub(super) struct SiteHolds {
     current: HashSet<String>,
     /// The agents to evaluate when each of the other sites is current again.
     deferred: HashMap<String, BTreeSet<AgentId>>,
+    /// The agents whose reports each of those sites is replaying. Other agents may report directly.
+    replayed: HashMap<String, HashSet<AgentId>>,
 }
 
 impl SiteHolds {
@@ -26,10 +28,12 @@ impl SiteHolds {
         if agent.site.is_empty() || self.current.contains(&agent.site) {
             return false;
         }
+        let is_replayed =
+            self.replayed.get(&agent.site).is_some_and(|agents| agents.contains(&agent.agent.id));
         let is_deferred = agent.modules.get(index).is_some_and(|module| {
             let is_closing =
                 agent.agent.disabled || module.settings.disabled || matches!(cause, Cause::Dismissed { .. });
-            is_probed(&module.settings)
+            (is_probed(&module.settings) || (is_replayed && module.settings.is_reported()))
                 && !is_closing
                 && now - module.state.timestamp > FRESH_S
                 && !site::is_unreachable(module.state.status, &module.state.last_error)
@@ -46,14 +50,22 @@ impl Alerts {
     pub(in crate::data) fn set_site_current(&mut self, site: String, is_current: bool) {
         if is_current {
             self.changed_agents.extend(self.sites.deferred.remove(&site).into_iter().flatten());
+            self.sites.replayed.remove(&site);
             self.sites.current.insert(site);
         } else {
             self.sites.current.remove(&site);
         }
     }
 
-    /// Restores a check and its further modules if their site was lost. Call it before applying the check's result.
-    pub(in crate::data) fn restore_check(
+    /// Records that a poller has forwarded an agent's report. Call it before applying the values.
+    pub(in crate::data) fn note_forwarded_report(&mut self, site: &str, agent: AgentId) {
+        if !self.sites.current.contains(site) {
+            self.sites.replayed.entry(site.to_owned()).or_default().insert(agent);
+        }
+    }
+
+    /// Restores a module, and a check's further modules, if their site was lost. Call it before applying the module's value.
+    pub(in crate::data) fn restore_module(
         &mut self,
         cached: &mut CachedAgent,
         index: usize,
@@ -64,9 +76,10 @@ impl Alerts {
         if !site::is_unreachable(check.state.status, &check.state.last_error) {
             return;
         }
-        let (id, prefix) = (check.id, metric_module_name(&check.settings.name, ""));
+        let (id, is_check, prefix) =
+            (check.id, check.settings.is_check(), metric_module_name(&check.settings.name, ""));
         for module in &mut cached.modules {
-            let is_fed = !module.settings.is_check() && module.settings.name.starts_with(&prefix);
+            let is_fed = is_check && !module.settings.is_check() && module.settings.name.starts_with(&prefix);
             if let Some(outcome) = site::restore(&module.state).filter(|_| module.id == id || is_fed) {
                 module.state = batch.add_outcome(&cached.agent, &module.to_module(), outcome);
             }

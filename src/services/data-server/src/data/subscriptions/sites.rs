@@ -112,15 +112,15 @@ impl Sites {
             }
             self.outdated.insert(name.to_owned());
             let is_available = poller.offer.available_since.is_some();
-            if poller.poller.is_replaying && is_available && site.current_since.is_some() {
+            if poller.poller.has_backlog && is_available && site.current_since.is_some() {
                 site.catching_up.insert(*id);
-            } else if poller.poller.is_replaying && !site.catching_up.contains(id) {
+            } else if poller.poller.has_backlog && !site.catching_up.contains(id) {
                 site.frozen_ticks = FREEZE_TICKS;
             }
         }
         let (catching_up, has_runner) = (site.catching_up.len(), site.runners().next().is_some());
-        let is_replaying = |one: &Subscriber| one.offer.available_since.is_some() && one.poller.is_replaying;
-        site.catching_up.retain(|id| has_runner && site.pollers.get(id).is_some_and(is_replaying));
+        let has_backlog = |one: &Subscriber| one.offer.available_since.is_some() && one.poller.has_backlog;
+        site.catching_up.retain(|id| has_runner && site.pollers.get(id).is_some_and(has_backlog));
         if site.catching_up.len() != catching_up {
             self.outdated.insert(name.to_owned());
         }

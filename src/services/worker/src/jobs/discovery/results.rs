@@ -4,6 +4,7 @@ use elpis_discovery::{
     Device, KnownAgent, ParentTarget, PreviousResult, ScanOptions, ScanResult, match_devices,
 };
 use elpis_monitor::AgentId;
+use elpis_monitor::site::qualify;
 use elpis_store::discovery::scans::{Completion, FoundHost};
 use elpis_store::discovery::{AgentProposal, Host, HostState, HostSummary, Task, TemplateProposal};
 use std::collections::{HashMap, HashSet};
@@ -58,8 +59,9 @@ pub(super) fn compare(
         completion.new_count +=
             usize::from(is_first && (matched.agent.is_none() || before.and_then(created_agent).is_some()));
         // Only a host without an agent needs a name that no agent has.
-        let mut summary =
-            summarize(device, if matched.agent.is_some() { device.name.clone() } else { matched.name });
+        let name = if matched.agent.is_some() { &device.name } else { &matched.name };
+        // Other sites have the same addresses and names.
+        let mut summary = summarize(device, qualify(name, context.task.settings.scanned_site()));
         summary.changes = match before {
             Some(host) if host.scans.1 == number => host.summary.changes.clone(),
             Some(host) => describe_changes(&host.summary, &summary, host.is_gone),

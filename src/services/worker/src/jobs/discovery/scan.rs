@@ -8,6 +8,7 @@ use elpis_discovery::{
     KnownAgent, Ports, PreviousResult, Progress, ReverseDns, ScanError, ScanOptions, ScanResult,
     SnmpCredential, Targets,
 };
+use elpis_source_api::SiteClient;
 use elpis_store::credentials::CredentialSet;
 use elpis_store::discovery::{Host, HostState, MAX_HOSTS, ScanProgress, Task};
 use elpis_store::{CommitError, StoreError};
@@ -98,8 +99,17 @@ async fn scan_and_store(
         // The results are not stored yet.
         progress.send_replace(ScanProgress { percent: percent.min(99), scanned, found });
     };
+    let scan = async {
+        match task.settings.scanned_site() {
+            "" => elpis_discovery::scan(&setup.options, &report).await,
+            site => {
+                elpis_discovery::scan_in_site(&SiteClient::new(&run.link, site), &setup.options, &report)
+                    .await
+            }
+        }
+    };
     let result = tokio::select! {
-        result = Box::pin(elpis_discovery::scan(&setup.options, &report)) => result?,
+        result = Box::pin(scan) => result?,
         error = follow_credentials(run, task, &setup.credentials) => return Err(error.into()),
         () = sleep(SCAN_TIMEOUT) => {
             return Err("it did not finish within 24 hours; raise the rate limit, or scan fewer addresses or ports".into());
@@ -116,7 +126,8 @@ async fn scan_and_store(
     retry_while_unavailable(|| Box::pin(store(run, task, &setup, &result))).await
 }
 
-/// Applies changes of the credentials, such as fewer allowed targets, to a running scan. Returns if one becomes unusable.
+/// Applies changes of the credentials, such as fewer allowed targets, to a running scan. Returns if one becomes unusable,
+/// or has changed while a poller has a copy.
 async fn follow_credentials(
     run: &RunContext,
     task: &Task,
@@ -125,6 +136,9 @@ async fn follow_credentials(
     loop {
         sleep(CREDENTIAL_REFRESH_INTERVAL).await;
         match run.store.scan_credentials(task).await {
+            Ok(current) if !task.settings.scanned_site().is_empty() && current != *credentials.borrow() => {
+                return StoreError::invalid("a credential was changed during the scan; scan again");
+            }
             Ok(current) => drop(credentials.send_replace(current)),
             Err(error) if error.is_permanent() => return error,
             Err(error) => tracing::debug!(%error, "retrying to read the credentials of a scan"),
@@ -132,8 +146,8 @@ async fn follow_credentials(
     }
 }
 
-async fn known_agents(run: &RunContext) -> Result<Vec<KnownAgent>, StoreError> {
-    let agents = run.store.known_agents().await?.into_iter();
+async fn known_agents(run: &RunContext, task: &Task) -> Result<Vec<KnownAgent>, StoreError> {
+    let agents = run.store.known_agents(task.settings.scanned_site()).await?.into_iter();
     let monitored = agents.filter(|agent| !elpis_monitor::self_monitoring::is_built_in(&agent.name));
     Ok(monitored
         .map(|agent| KnownAgent { id: agent.id.0.into(), name: agent.name, addresses: agent.addresses })
@@ -154,7 +168,7 @@ async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError>
     let mut options = ScanOptions::new(Targets::parse(&settings.network, &settings.exclude)?);
     options.ports = Ports::parse(&settings.ports)?;
     options.rate = settings.rate;
-    options.known_agents = known_agents(run).await?;
+    options.known_agents = known_agents(run, task).await?;
     let mut hosts = run.store.discovered_hosts(task).await?;
     // The addresses of a device that is gone may belong to several others by now.
     hosts.retain(|host| !host.is_gone);
@@ -167,7 +181,9 @@ async fn start(run: &RunContext, task: &Task) -> Result<Option<Setup>, JobError>
     }
 
     let (credentials, resolver) = watch::channel(run.store.scan_credentials(task).await?);
-    options.resolve_credentials = Arc::new(move |check, address| resolver.borrow().resolve(check, address));
+    let site = settings.scanned_site().to_owned();
+    options.resolve_credentials =
+        Arc::new(move |check, address| resolver.borrow().resolve_in(check, address, &site));
     for access in &settings.snmp {
         let credential = |(check, variables)| SnmpCredential { name: access.to_string(), check, variables };
         options.snmp.extend(access.attempts(settings.snmp_port).into_iter().map(credential));
@@ -197,7 +213,7 @@ async fn store(run: &RunContext, task: &Task, setup: &Setup, result: &ScanResult
     let previous = previous_results(run, &stored).await?;
     let context = Context { task, options: &setup.options, group_templates: &setup.group_templates };
     let (found, mut completion) =
-        results::compare(&context, result, &stored, &previous, &known_agents(run).await?)?;
+        results::compare(&context, result, &stored, &previous, &known_agents(run, task).await?)?;
     if !store.save_found_hosts(&run.writer, task, &found, now(run)).await? {
         return Ok(());
     }

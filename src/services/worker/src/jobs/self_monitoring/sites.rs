@@ -31,6 +31,9 @@ pub(super) fn measure(report: &mut Report<'_>, rows: &[SiteRow], agents: &HashMa
                 format!("The site has agents, but no poller; install one with `elpis site token {name}`"),
             ),
             SiteHealth::Waiting => continue,
+            SiteHealth::Degraded(_) if row.is_outdated(report.now) => Some(
+                "The site's results are more than five minutes late, so its statuses are outdated; check its link".to_owned(),
+            ),
             SiteHealth::Degraded(why) => {
                 let has_lasted =
                     report.duration_s(&format!("{} degraded", definition.name)) >= DEGRADED_GRACE_S;
