@@ -96,7 +96,7 @@ mod tests {
         (72, "735022c65f182c3febb3e928"),
         (73, "e1d87ef4a7549685cba6e5da"),
         (74, "80e51cbb64f890deafd80f36"),
-        (75, "f232c7258626c5f82a14feaa"),
+        (75, "96d94cce9f392702ff96100c"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -126,21 +126,18 @@ pub(crate) async fn group_pin(
     Ok(parse_stored(&nodes.unwrap_or_default()))
 }
 
-/// Sets the site of each agent that has checks, or else its effective pin.
+/// Sets the site of each agent, or else its effective pin if it has checks.
 pub(crate) async fn load_for_agents(
     c: &mut MySqlConnection,
     agents: &mut [LoadedAgent],
 ) -> Result<(), sqlx::Error> {
     let has_checks = |loaded: &LoadedAgent| loaded.modules.iter().any(|(module, _)| module.is_polled());
-    if !agents.iter().any(has_checks) {
-        return Ok(());
-    }
     let groups = group_pins(c).await?;
-    for loaded in agents.iter_mut().filter(|loaded| has_checks(loaded)) {
+    for loaded in agents {
         let own = (loaded.overrides.pinned_nodes.as_slice(), loaded.overrides.has_pin_fallback);
         let (nodes, has_fallback) = groups.effective(own, loaded.agent.group);
         match groups.site(&loaded.overrides.site, loaded.agent.group) {
-            "" => (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback),
+            "" if has_checks(loaded) => (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback),
             site => loaded.site = site.to_owned(),
         }
     }
