@@ -6,6 +6,7 @@ use super::service::{self, Device};
 use crate::checks::line::{Kind, endpoint};
 use crate::placement;
 use crate::recent::Recent;
+use crate::sites::vantage;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use elpis_api::SecretString;
@@ -20,6 +21,7 @@ use elpis_i18n::{html, localize, localize_quoting, tr, trn};
 use elpis_monitor::SettingValues;
 use elpis_monitor::check::definition::MAX_INTERVAL_S;
 use elpis_monitor::setting::may_contain_secret;
+use elpis_monitor::site::{qualify, selected_by};
 use elpis_monitor::usm::{AuthProtocol, PrivProtocol};
 use elpis_store::{AddChecks, Group};
 use maud::Html;
@@ -59,7 +61,7 @@ pub(super) async fn show(view: View, Query(query): Query<BrowseQuery>) -> Result
         let target = endpoint(host.unwrap_or(&address), form.get("port"));
         form.set("target", target);
     }
-    Ok(render_form(&view, &form, ""))
+    Ok(render_form(&view, &form, "").await?)
 }
 
 pub(super) async fn browse(
@@ -76,23 +78,24 @@ pub(super) async fn browse(
     let template = match parsed {
         Ok(template) => template,
         Err(why) => {
-            return Ok(
-                (StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(why), "")).into_response()
-            );
+            return Ok((StatusCode::BAD_REQUEST, render_form(&view, &form.with_errors(why), "").await?)
+                .into_response());
         }
     };
     let site =
-        crate::sites::vantage::site_of_form(&view.caller, "", form.get("agent"), form.get("group")).await?;
+        vantage::site_of_form(&view.caller, form.get("site"), form.get("agent"), form.get("group")).await?;
     let mut device = match service::browse(&view.caller, template, &site).await {
         Ok(device) => device,
-        Err(error) => return Ok((error.status, render_form(&view, &form, &error.message)).into_response()),
+        Err(error) => {
+            return Ok((error.status, render_form(&view, &form, &error.message).await?).into_response());
+        }
     };
     let store = view.store()?;
     let (groups, agents) =
         (placement::writable_groups(&view.caller, &store).await?, store.agents(view.now).await?);
     form.set("group", placement::propose(&groups, &agents, device.host(), ""));
     if form.get("agent").is_empty() {
-        form.set("agent", service::propose_agent(&store, &device).await?);
+        form.set("agent", service::propose_agent(&store, &device, &site).await?);
     }
     let monitored = service::monitored(&store, &device, form.get("agent")).await?;
     for (offer, is_monitored) in device.offers.iter_mut().zip(monitored) {
@@ -113,7 +116,8 @@ pub(super) async fn add(view: View, CsrfForm(input): CsrfForm<SettingValues>) ->
     let mut form = FormState::new(input);
     let Some(device) = DEVICES.find(form.get("device"), view.caller.name()) else {
         let page =
-            render_form(&view, &form, "the list has expired, so no check was added; browse the device again");
+            render_form(&view, &form, "the list has expired, so no check was added; browse the device again")
+                .await?;
         return Ok((StatusCode::CONFLICT, page).into_response());
     };
     let groups = placement::writable_groups(&view.caller, &view.store()?).await?;
@@ -136,13 +140,18 @@ pub(super) async fn add(view: View, CsrfForm(input): CsrfForm<SettingValues>) ->
             tr("Nothing changed: the selected values are already monitored."),
         ));
     }
-    let agent = Some(form.get("agent").to_owned()).filter(|agent| !agent.is_empty());
+    let site = vantage::parse(Some(form.get("site")))?;
+    let agent = match (form.get("agent"), selected_by(&site)) {
+        ("", "") => None,
+        ("", site) => Some(qualify(device.host(), site)),
+        (agent, _) => Some(agent.to_owned()),
+    };
     Ok(
         match service::add(
             &view.caller,
             &device,
             &is_selected,
-            (agent, (form.get("group"), "")),
+            (agent, (form.get("group"), &site)),
             interval_s.unwrap_or(0),
         )
         .await
@@ -192,7 +201,12 @@ fn read_device(form: &FormState) -> SnmpDevice {
     }
 }
 
-fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
+async fn render_form(view: &View, form: &FormState, failure: &str) -> Result<Response, ApiError> {
+    // An existing agent has its site.
+    let site = match (form.get("agent"), form.get("site")) {
+        ("", _) => vantage::field(view, form, tr("Its pollers contact the target.")).await?,
+        (_, site) => html! { input type="hidden" name="site" value=(site); },
+    };
     let protocols = |names: &'static [&'static str]| {
         [("none", tr("none"))].into_iter().chain(names.iter().map(|name| (*name, *name)))
     };
@@ -201,6 +215,7 @@ fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
         input type="hidden" name="agent" value=(form.get("agent"));
         @if !failure.is_empty() { div.note.bad role="alert" { strong { "Cannot browse the device: " } (localize_quoting(failure)) } }
         (form.field("target", tr("Device")).placeholder("10.0.0.1").required().hint(tr("Host name or IP address, with :PORT unless it is 161.")).text())
+        (site)
         (form.field("snmp_version", tr("SNMP version")).default("2c").select([("1", "1"), ("2c", "2c"), ("3", "3")]))
         (shown_when("snmp_version", &["1", "2c"], &form.field("community", tr("Community"))
             .hint(tr("Defaults to public. For a stored credential, write ${credential:NAME}.")).secret()))
@@ -217,17 +232,17 @@ fn render_form(view: &View, form: &FormState, failure: &str) -> Response {
         div.tools { button.button.main { "Browse" } a.button.quiet href="/agents" { "Cancel" } }
     };
     let body = html! { section.panel { form.pad method="post" action="/snmp/browse" { (form.with_summary(&fields)) } } };
-    render(
+    Ok(render(
         view,
         tr("Lists the interfaces, storage and sensors of an SNMP device. This can take a minute."),
         &body,
-    )
+    ))
 }
 
 fn render_offers(view: &View, groups: &[Group], form: &FormState, device: &Device) -> Response {
     let fields = html! { div.cols.thirds {
         (form.field("agent", tr("Agent")).placeholder(device.host()).hint(tr("It is created if necessary.")).picker(Picker::Agent))
-        (placement::field(form, groups))
+        @if form.get("site").is_empty() { (placement::field(form, groups)) } @else { input type="hidden" name="site" value=(form.get("site")); }
         (form.field("interval", tr("Interval")).hint(tr("Leave empty for the agent's interval.")).duration())
     } };
     let body = html! {

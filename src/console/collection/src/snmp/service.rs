@@ -10,6 +10,7 @@ use elpis_console_core::http::error::ApiError;
 use elpis_i18n::Language;
 use elpis_monitor::check::definition::{self, parse_host_port};
 use elpis_monitor::setting::{Invalid, apply_changes, module_settings};
+use elpis_monitor::site::qualify;
 use elpis_monitor::{Check, Module, SettingValues};
 use elpis_probe::ProbeRequest;
 use elpis_store::credentials::referenced_names;
@@ -104,12 +105,18 @@ pub(super) async fn browse(caller: &Caller, template: Module, site: &str) -> Res
 }
 
 /// Returns the device's own name, unless an agent is named after its host, or another device's agent has that name.
-pub(super) async fn propose_agent(store: &ScopedStore, device: &Device) -> Result<String, ApiError> {
-    let host = device.host().to_owned();
-    let Some(name) = elpis_discovery::agent_name(&device.name) else { return Ok(host) };
+pub(super) async fn propose_agent(
+    store: &ScopedStore,
+    device: &Device,
+    site: &str,
+) -> Result<String, ApiError> {
+    let host = qualify(device.host(), site);
+    let Some(name) = elpis_discovery::agent_name(&device.name).map(|name| qualify(&name, site)) else {
+        return Ok(host);
+    };
     let agents = store.agents_with_names(&[name.clone(), host.clone()]).await?;
     Ok(match agents.iter().find(|agent| agent.name == name) {
-        Some(agent) if agent.address == host => name,
+        Some(agent) if agent.address == device.host() => name,
         None if agents.is_empty() => name,
         _ => host,
     })

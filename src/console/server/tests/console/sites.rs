@@ -60,6 +60,14 @@ async fn each_site_has_its_own_agent_for_an_address_and_no_check_moves_unasked()
     ok(&world, "DELETE", "sites/a", Value::Null).await;
     assert_eq!(world.db.rows("SELECT site FROM tgroup_site").await.unwrap(), ["b"]);
     expect(call(&world, "PATCH", "sites/b", json!({ "group": "C" })).await, 400, "there is no group");
+
+    let mut web = WebClient::signed_in(&world).await;
+    let page = web.get("/snmp/browse").await.text;
+    assert!(page.contains(r#"<option value="hq""#), "{page}");
+    let form = format!("csrf={}&target=127.0.0.1&site=hq", input_value(&page, "csrf"));
+    assert_eq!(web.post("/snmp/browse", &form).await.status, 400);
+    let audited = "SELECT summary FROM taudit WHERE summary LIKE 'browsed%'";
+    assert_eq!(world.db.rows(audited).await.unwrap()[0], "browsed the SNMP device 127.0.0.1 in the site hq");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
