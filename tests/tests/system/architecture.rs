@@ -48,7 +48,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-data-server", &["elpis-cli"]),
     ("elpis-database", &["elpis-cli", "elpis-appliance-commands", "elpis-dev"]),
     ("elpis-plugin-server", &["elpis-cli"]),
-    ("elpis-remote-gateway", &["elpis-cli"]),
+    ("elpis-remote-gateway", &["elpis-poller", "elpis-cli"]),
     ("elpis-poller", &["elpis-cli"]),
     ("elpis-sources", &["elpis-poller", "elpis-cli"]),
     (

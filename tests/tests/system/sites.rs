@@ -1,7 +1,10 @@
 //! Sites with real pollers, which reach the cluster through a proxy.
 
 mod behind_nat;
+mod faults;
 mod network;
+mod remote_sessions;
+mod targets;
 
 use crate::support::dev::DevCluster;
 use crate::support::recorder::Recorder;
@@ -117,8 +120,9 @@ fn pollers_share_and_take_over_checks_and_are_confined_to_their_site() {
     assert_eq!(dev.json(&["site", "show", "other"])["state"], "waiting");
 }
 
-/// Cuts the link of a site with two pollers, restarts one, lets the target fail for a while, and restores the link.
-fn lose_and_replay(dev: &DevCluster, during_replay: impl FnOnce()) {
+/// Cuts the link of a site with two pollers, restarts one, lets the target fail for a while, and restores the link
+/// after further `rounds` of checks.
+fn lose_and_replay(dev: &DevCluster, rounds: usize, during_replay: impl FnOnce()) {
     let (webhook, link, target) = (Recorder::webhook(), Link::start(), Target::start());
     dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/", webhook.port)]);
     let token = add_site(dev, "branch");
@@ -132,7 +136,7 @@ fn lose_and_replay(dev: &DevCluster, during_replay: impl FnOnce()) {
     link.cut();
     target.serve(dev, false, 4 * AGENT_COUNT);
     pollers[0].restart();
-    target.serve(dev, true, AGENT_COUNT);
+    target.serve(dev, true, rounds * AGENT_COUNT);
     wait_for_checks(dev, "branch", "the checks are unreachable", |checks| {
         checks.iter().all(|check| {
             check["status"] == "unknown" && check["remark"].as_str().unwrap().starts_with("Site unreachable")
@@ -171,45 +175,5 @@ fn lose_and_replay(dev: &DevCluster, during_replay: impl FnOnce()) {
 
 #[test]
 fn a_lost_site_is_one_problem_and_its_replay_pages_nobody() {
-    lose_and_replay(&DevCluster::up(&["--nodes", "1"]), || {});
-}
-
-mod faults {
-    use super::*;
-
-    #[test]
-    #[ignore = "takes a minute: make test-faults"]
-    fn the_results_of_a_poller_that_returns_late_enter_the_history() {
-        let (dev, target) = (DevCluster::up(&["--nodes", "1"]), Target::start());
-        let (token, links) = (add_site(&dev, "branch"), [Link::start(), Link::start()]);
-        add_checks(&dev, "branch", &target, AGENT_COUNT);
-        let _pollers = [
-            Poller::start(&dev, &links[0], &token, "first"),
-            Poller::start(&dev, &links[1], &token, "second"),
-        ];
-        wait_for_runners(&dev, "branch", &["first", "second"]);
-        target.serve(&dev, true, 2 * AGENT_COUNT);
-        links.iter().for_each(Link::cut);
-        target.serve(&dev, false, 4 * AGENT_COUNT);
-        target.serve(&dev, true, AGENT_COUNT);
-        links[0].restore();
-        wait_for_runners(&dev, "branch", &["first"]);
-        let with_outage = |table: &str, condition: &str| {
-            dev.count(&format!("SELECT COUNT(DISTINCT id_agent_module) FROM {table} JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND {condition}"))
-        };
-        let in_samples = || with_outage("tagent_data", "data=0");
-        let of_first = in_samples();
-        assert!((1..AGENT_COUNT as i64).contains(&of_first), "{of_first}");
-        links[1].restore();
-        dev.wait_until("all checks have the outage", TIMEOUT, || in_samples() == AGENT_COUNT as i64);
-        assert_eq!(with_outage("tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
-        wait_for_runners(&dev, "branch", &["first", "second"]);
-    }
-
-    #[test]
-    #[ignore = "takes two minutes: make test-faults"]
-    fn a_replay_survives_the_loss_of_its_node() {
-        let dev = DevCluster::up(&[]).with_all_nodes();
-        lose_and_replay(&dev, || drop(dev.run(&["dev", "kill", "n2"])));
-    }
+    lose_and_replay(&DevCluster::up(&["--nodes", "1"]), 1, || {});
 }

@@ -17,6 +17,7 @@ mod pump;
 mod recorder;
 mod relay;
 mod session;
+mod site_relay;
 mod socket;
 mod supervisor;
 mod terminal_input;

@@ -32,6 +32,8 @@ pub enum FailureKind {
     Busy,
     /// The gateway, or the node that runs it, cannot be reached.
     GatewayUnavailable,
+    /// No poller of the device's site relays the session.
+    SiteUnavailable,
     /// A category of a later version.
     #[serde(other)]
     Other,

@@ -1,6 +1,6 @@
 //! Decides which addresses a gateway may connect to. It applies to resolved addresses, so a host name cannot bypass it.
 
-use crate::{Failure, FailureKind};
+use crate::{Failure, FailureKind, Secret};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -61,6 +61,19 @@ pub struct Policy {
     pub cluster_addresses: Vec<IpAddr>,
     /// The TCP ports of the cluster's services.
     pub cluster_ports: Vec<u16>,
+    /// For a device in a site, the only way to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relay: Option<Relay>,
+}
+
+/// A console's loopback port, which leads through a poller to one device. A gateway sends the token. The console replies with a
+/// 16-bit length and the JSON of the device's address or of a [`Failure`], and then passes data on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relay {
+    /// The address of the port.
+    pub address: SocketAddr,
+    /// Keeps the machine's other processes out.
+    pub token: Secret,
 }
 
 impl Policy {
@@ -230,8 +243,12 @@ mod tests {
         for (text, by_default, with_local) in cases {
             let address: SocketAddr = text.parse().unwrap();
             for (allows_local, reason) in [(false, by_default), (true, with_local)] {
-                let policy =
-                    Policy { allows_local, cluster_addresses: cluster.to_vec(), cluster_ports: vec![3306] };
+                let policy = Policy {
+                    allows_local,
+                    cluster_addresses: cluster.to_vec(),
+                    cluster_ports: vec![3306],
+                    relay: None,
+                };
                 let expected = match reason {
                     ALLOWED => Ok(()),
                     _ => Err(Failure::new(FailureKind::Forbidden, format!("{address} is {reason}"))),

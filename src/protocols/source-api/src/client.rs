@@ -102,6 +102,8 @@ pub enum SourceEvent {
     PollerRequest(u64, Vec<u8>),
     /// Have the poller stop processing this request.
     PollerRequestEnded(u64),
+    /// Pass this further input to the poller's request.
+    PollerRequestInput(u64, Vec<u8>),
 }
 
 enum ConnectionEvent {
@@ -207,6 +209,9 @@ impl DataServerClient {
                     ToSource::Refused(modules) => SourceEvent::Refused(modules),
                     ToSource::PollerRequest(number, payload) => SourceEvent::PollerRequest(number, payload),
                     ToSource::PollerRequestEnded(number) => SourceEvent::PollerRequestEnded(number),
+                    ToSource::PollerRequestInput(number, input) => {
+                        SourceEvent::PollerRequestInput(number, input)
+                    }
                     ToSource::Accepting(shards) => {
                         self.backlog.add_shards(&shards);
                         // A shard may return before it has been reported as finished.

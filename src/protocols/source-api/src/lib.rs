@@ -20,6 +20,7 @@ mod routes;
 mod site_client;
 #[cfg(test)]
 mod tests;
+pub mod tunnel;
 mod types;
 mod wire;
 

@@ -125,6 +125,16 @@ pub enum SiteRequest {
     Probe(Vec<u8>),
     /// A scan, which `elpis-discovery` encodes. It has many responses.
     Scan(Vec<u8>),
+    /// A TCP connection for a remote session. The first response holds the address or the failure as JSON. Further ones, and the
+    /// input, are those of a [tunnel](crate::tunnel).
+    Tunnel {
+        /// A host name or an IP address.
+        host: String,
+        /// The port.
+        port: u16,
+        /// Whether loopback and link-local addresses are allowed.
+        allows_local: bool,
+    },
 }
 
 /// A poller's periodic status.
@@ -196,6 +206,8 @@ pub enum ToPoller {
     RequestEnded(u64),
     /// The traps in the last datagrams are stored, and these replies are due. `None` = send the datagrams again.
     DatagramsProcessed(Option<Vec<DatagramReply>>),
+    /// Further input for the request with this number.
+    RequestInput(u64, Vec<u8>),
 }
 
 /// The addresses and keys of a cluster.

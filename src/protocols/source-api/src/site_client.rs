@@ -2,12 +2,14 @@
 //! passes the request on.
 
 use crate::poller::SiteRequest;
-use crate::{FrameReader, Route, ToDataServer, ToSource, VERSION, WireError, encode, encode_frame};
+use crate::{FrameReader, Route, ToDataServer, ToSource, VERSION, WireError, encode, encode_frame, tunnel};
 use elpis_node_api::NodeClient;
 use std::borrow::Cow;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,7 +39,10 @@ impl SiteClient {
     pub async fn send(&self, request: &SiteRequest) -> Result<SiteResponses, String> {
         let site = self.site.clone();
         match timeout(SEND_TIMEOUT, self.write(request)).await {
-            Ok(Ok(stream)) => Ok(SiteResponses { site, frames: FrameReader::new(stream) }),
+            Ok(Ok(stream)) => {
+                let (reader, writer) = stream.into_split();
+                Ok(SiteResponses { site, frames: FrameReader::new(reader), writer })
+            }
             Ok(Err(error)) => Err(format!("cannot reach the site {site}: {error}; try again")),
             Err(_) => Err(format!("the request for the site {site} was interrupted; try again")),
         }
@@ -60,7 +65,8 @@ impl SiteClient {
 #[derive(Debug)]
 pub struct SiteResponses {
     site: String,
-    frames: FrameReader<UnixStream>,
+    frames: FrameReader<OwnedReadHalf>,
+    writer: OwnedWriteHalf,
 }
 
 impl SiteResponses {
@@ -84,5 +90,37 @@ impl SiteResponses {
             Ok(Err(error)) => Err(format!("cannot reach the site {site}: {error}; try again")),
             Err(_) => Err(format!("the site {site} did not respond within {} s", limit.as_secs())),
         }
+    }
+
+    /// Joins a connection to the [tunnel](SiteRequest::Tunnel) that the poller has opened, until either ends.
+    ///
+    /// # Errors
+    /// If the tunnel or the poller's connection fails.
+    pub async fn carry(mut self, stream: TcpStream) -> std::io::Result<()> {
+        let ((received, input), (output, mut unsent)) = (mpsc::channel(1), mpsc::channel(1));
+        // The tunnel fails when either of these drops its end of a channel.
+        let receive = async {
+            while let Ok(Some(message)) = self.frames.next().await {
+                match message {
+                    ToSource::SiteResponse(Ok((_, payload))) => drop(received.send(payload).await),
+                    ToSource::SiteResponse(Err(_)) => break,
+                    _ => {}
+                }
+            }
+            drop(received);
+            std::future::pending().await
+        };
+        let writer = &mut self.writer;
+        let send = async move {
+            while let Some(payload) = unsent.recv().await {
+                writer.write_all(&encode_frame(&ToDataServer::SiteInput(payload))?).await?;
+            }
+            Ok::<_, WireError>(())
+        };
+        let transfer = async {
+            let (carried, sent) = tokio::join!(tunnel::carry(stream, input, output), send);
+            sent.map_err(std::io::Error::other).and(carried)
+        };
+        tokio::select! { result = transfer => result, result = receive => result }
     }
 }

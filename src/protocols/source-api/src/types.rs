@@ -61,7 +61,7 @@ pub enum ToDataServer<'a> {
     /// Responses to [`ToSource::Repeat`] on the same connection. They are never redelivered. Added in version 3.
     Repeated(Vec<RepeatResult>),
     /// The state of the poller that this connection represents. It must precede the subscription. Sites exist only after
-    /// an update has finished, so no data server of an earlier version receives this variant or the next two.
+    /// an update has finished, so no data server of an earlier version receives this variant or the next three.
     Poller(PollerState),
     /// Asks for a poller of a site to process a request. The data server replies with [`ToSource::SiteResponse`], as often as
     /// the poller does. Closing the connection ends the request.
@@ -73,6 +73,8 @@ pub enum ToDataServer<'a> {
     },
     /// A poller's response to the [`ToSource::PollerRequest`] with this number.
     PollerResponse(u64, Vec<u8>),
+    /// Further input for this connection's [`ToDataServer::SiteRequest`].
+    SiteInput(Vec<u8>),
 }
 
 /// What a data server must know about a poller besides its name.
@@ -126,6 +128,8 @@ pub enum ToSource {
     SiteResponse(Result<(String, Vec<u8>), String>),
     /// Nobody waits for the [`ToSource::PollerRequest`] with this number any more.
     PollerRequestEnded(u64),
+    /// Further input for the [`ToSource::PollerRequest`] with this number.
+    PollerRequestInput(u64, Vec<u8>),
 }
 
 /// A request to run a check once, outside its schedule.

@@ -408,7 +408,8 @@ impl<'a> Engine<'a> {
     fn handle_event(&mut self, event: Event) -> Result<(), PollerError> {
         match event {
             Event::Connected(outgoing) => {
-                let (delivery, requests) = (Delivery::default(), Requests::default());
+                let (delivery, requests) =
+                    (Delivery::default(), Requests::new(self.config.allows_remote_sessions));
                 self.traps.restart();
                 self.connection = Some(Connection { outgoing, delivery, is_replaying: false, requests });
                 let (release, check_types) = (env!("CARGO_PKG_VERSION").to_owned(), check_types(self.config));
@@ -469,6 +470,11 @@ impl<'a> Engine<'a> {
                         requests.start(number, &payload, self.runner.prober().clone(), outgoing.clone())
                 {
                     self.send(&refusal);
+                }
+            }
+            ToPoller::RequestInput(number, input) => {
+                if let Some(connection) = &mut self.connection {
+                    connection.requests.pass_input(number, input);
                 }
             }
             ToPoller::RequestEnded(number) => {

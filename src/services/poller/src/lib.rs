@@ -51,6 +51,8 @@ pub struct Config {
     pub tentacle_listen: Option<SocketAddr>,
     /// The file with the password that those agents must send, if any.
     pub tentacle_password_file: Option<PathBuf>,
+    /// Whether the cluster's remote sessions may pass through it.
+    pub allows_remote_sessions: bool,
 }
 
 /// The reason why a poller cannot run.

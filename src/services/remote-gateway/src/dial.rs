@@ -1,17 +1,20 @@
 //! Opens TCP connections to devices, subject to the policy.
 
-use elpis_remote_protocol::policy::Policy;
+use elpis_remote_protocol::policy::{Policy, Relay};
 use elpis_remote_protocol::{Failure, FailureKind};
 use nix::sys::socket::{setsockopt, sockopt};
 use std::io::{Error, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for all addresses of a host together, which is divided equally among them.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The console has a shorter limit.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(28);
 const MAX_ADDRESSES: usize = 4;
 const KEEPALIVE_IDLE_S: u32 = 30;
 const KEEPALIVE_INTERVAL_S: u32 = 10;
@@ -20,7 +23,20 @@ const KEEPALIVE_PROBES: u32 = 3;
 /// Connects to the first address of `host` that the policy allows and that accepts the connection.
 ///
 /// The name is resolved once, so the address that was checked is the one that is connected to.
-pub(crate) async fn dial(host: &str, port: u16, policy: &Policy) -> Result<(TcpStream, SocketAddr), Failure> {
+///
+/// # Errors
+/// If no address is allowed and reachable.
+pub async fn dial(host: &str, port: u16, policy: &Policy) -> Result<(TcpStream, SocketAddr), Failure> {
+    if let Some(relay) = &policy.relay {
+        let result =
+            timeout(RELAY_TIMEOUT, dial_relay(relay)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        return result.map_err(|error| {
+            Failure::new(
+                FailureKind::SiteUnavailable,
+                format!("the connection to the site has failed: {error}"),
+            )
+        })?;
+    }
     let resolved = resolve(host, port).await?;
     let mut policy = policy.clone();
     // The machine's own addresses matter only for the cluster's ports.
@@ -41,6 +57,14 @@ pub(crate) async fn dial(host: &str, port: u16, policy: &Policy) -> Result<(TcpS
         }
     }
     Err(combine(&failures))
+}
+
+async fn dial_relay(relay: &Relay) -> Result<Result<(TcpStream, SocketAddr), Failure>, Error> {
+    let mut stream = connect(relay.address).await?;
+    stream.write_all(relay.token.0.as_bytes()).await?;
+    let mut reply = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut reply).await?;
+    Ok(serde_json::from_slice::<Result<SocketAddr, Failure>>(&reply)?.map(|address| (stream, address)))
 }
 
 async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {

@@ -12,4 +12,5 @@ mod ssh;
 mod telnet;
 mod vnc;
 
+pub use dial::dial;
 pub use server::{GatewayConfig, serve};

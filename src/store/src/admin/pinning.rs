@@ -137,7 +137,9 @@ pub(crate) async fn load_for_agents(
         let own = (loaded.overrides.pinned_nodes.as_slice(), loaded.overrides.has_pin_fallback);
         let (nodes, has_fallback) = groups.effective(own, loaded.agent.group);
         match groups.site(&loaded.overrides.site, loaded.agent.group) {
-            "" if has_checks(loaded) => (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback),
+            "" if has_checks(loaded) => {
+                (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback)
+            }
             site => loaded.site = site.to_owned(),
         }
     }

@@ -155,7 +155,8 @@ async fn use_credential(c: &mut MySqlConnection, target: &mut RemoteTarget) -> R
         ))
     })?;
     require_managed(&credential)?;
-    super::tickets::login_for(target, Some(&credential)).map_err(invalid)?;
+    let site = Box::pin(super::tickets::site_of(c, target)).await?;
+    super::tickets::login_for(target, &site, Some(&credential)).map_err(invalid)?;
     target.credential = credential.name;
     Ok(credential.id)
 }

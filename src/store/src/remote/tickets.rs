@@ -106,6 +106,8 @@ pub struct StartedSession {
     pub target: RemoteTarget,
     /// The user name and the decrypted credential. It has a password or key exactly if the target has a credential.
     pub login: Login,
+    /// The site of the target's agent; empty = none.
+    pub site: String,
     /// The node that the ticket asks to try last; empty = none.
     pub avoid_node: String,
     /// Whether the output must be recorded. VNC sessions never are.
@@ -143,11 +145,6 @@ pub enum TicketRefusal {
     /// The target's credential cannot be used, for this reason.
     #[error("{0}")]
     Credential(String),
-    /// The agent is in this site, so the nodes would reach another host at its address.
-    #[error(
-        "the agent is in the site {0}, whose pollers do not relay remote sessions; connect from within that network"
-    )]
-    InSite(String),
     /// The cluster has reached this limit.
     #[error(
         "the cluster has reached its limit of open remote sessions ({0}); try later, or raise remote_max_sessions"
@@ -158,14 +155,25 @@ pub enum TicketRefusal {
     UserLimit(u32),
 }
 
+/// Returns the site of a target's agent; empty = none.
+pub(super) async fn site_of(c: &mut MySqlConnection, target: &RemoteTarget) -> Result<String, StoreError> {
+    let mut sites = crate::admin::sites::assignment::sites_of(c, &[(target.agent, target.group)]).await?;
+    Ok(sites.pop().unwrap_or_default())
+}
+
 /// Returns what a gateway needs to log in to a target, or why the credential cannot be used for it.
-pub(super) fn login_for(target: &RemoteTarget, credential: Option<&Credential>) -> Result<Login, String> {
+pub(super) fn login_for(
+    target: &RemoteTarget,
+    site: &str,
+    credential: Option<&Credential>,
+) -> Result<Login, String> {
     let login = Login { legacy_algorithms: target.legacy_algorithms, ..Login::default() };
     let Some(credential) = credential else {
         return Ok(Login { user: target.user.clone(), ..login });
     };
     let name = &credential.name;
-    if let Some(host) = target.hosts().find(|host| !credential.targets.allows(host)) {
+    if let Some(host) = target.hosts().find(|host| !credential.targets.allows_in(host, Some(site))) {
+        let host = elpis_monitor::site::qualify(host, site);
         return Err(format!(
             "the credential {name} may not be sent to {host:?}; change the host, or add it to the credential's \
              allowed targets"
@@ -233,18 +241,14 @@ async fn redeem(
         Some(target) if !request.scope.contains(target.group.0) => return Ok(Err(TicketRefusal::Forbidden)),
         Some(target) => target,
     };
-    let sites =
-        Box::pin(crate::admin::sites::assignment::sites_of(c, &[(target.agent, target.group)])).await?;
-    if let Some(site) = sites.into_iter().find(|site| !site.is_empty()) {
-        return Ok(Err(TicketRefusal::InSite(site)));
-    }
+    let site = Box::pin(site_of(c, &target)).await?;
     let credential = credentials::read_one(c, &target.credential).await?;
-    let login = match login_for(&target, credential.as_ref()) {
+    let login = match login_for(&target, &site, credential.as_ref()) {
         Ok(login) => login,
         Err(why) => return Ok(Err(TicketRefusal::Credential(why))),
     };
     let is_recorded = target.protocol != Protocol::Vnc && recordings::is_recorded(c, target.group).await?;
-    let mut session = StartedSession { id: 0, target, login, avoid_node, is_recorded, settings };
+    let mut session = StartedSession { id: 0, target, login, site, avoid_node, is_recorded, settings };
     session.id = match retried {
         Some(id) => id,
         None => match exceeded_limit(c, &request.user, &settings, now).await? {

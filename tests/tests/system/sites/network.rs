@@ -1,12 +1,13 @@
 //! A site's network on loopback: a target for checks, the proxy that is its link to the cluster, and its pollers.
 
 use crate::support::dev::{DevCluster, program};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 /// Accepts connections until the test ends, and returns the port.
 fn serve(handle: impl Fn(TcpStream) + Send + Sync + 'static) -> u16 {
@@ -48,9 +49,9 @@ impl Target {
     pub(super) fn serve(&self, dev: &DevCluster, is_ok: bool, count: usize) {
         self.is_broken.store(!is_ok, SeqCst);
         let before = self.responses.load(SeqCst);
-        dev.wait_until("the target is checked", super::TIMEOUT, || {
-            self.responses.load(SeqCst) >= before + count
-        });
+        // No test has fewer than two responses a second.
+        let timeout = super::TIMEOUT + Duration::from_secs(count as u64 / 2);
+        dev.wait_until("the target is checked", timeout, || self.responses.load(SeqCst) >= before + count);
     }
 }
 
@@ -62,9 +63,14 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) fn start() -> Link {
+        Link::with_delay(Duration::ZERO)
+    }
+
+    /// Starts a link with a delay in each direction. Every hundredth segment takes as long as if it had been lost.
+    pub(super) fn with_delay(delay: Duration) -> Link {
         let tunnels = Arc::new(Mutex::new(Some(Vec::new())));
         let open = tunnels.clone();
-        let port = serve(move |client| drop(tunnel(client, &open)));
+        let port = serve(move |client| drop(tunnel(client, &open, delay)));
         Link { port, tunnels }
     }
 
@@ -79,7 +85,36 @@ impl Link {
     }
 }
 
-fn tunnel(mut client: TcpStream, tunnels: &Mutex<Option<Vec<TcpStream>>>) -> std::io::Result<()> {
+/// Copies a stream until it ends. See [`Link::with_delay`].
+fn forward(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
+    let (sender, segments) = std::sync::mpsc::sync_channel::<(Instant, Vec<u8>)>(1024);
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            for (due, segment) in segments {
+                std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                if to.write_all(&segment).is_err() {
+                    break;
+                }
+            }
+            drop(to.shutdown(Shutdown::Both));
+        });
+        let (mut buffer, mut count) = ([0; 1460], 0);
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            count += 1;
+            let due = Instant::now() + if count % 100 == 0 { delay * 5 } else { delay };
+            if sender.send((due, buffer[..length].to_vec())).is_err() {
+                break;
+            }
+        }
+        drop(sender);
+    });
+}
+
+fn tunnel(
+    mut client: TcpStream,
+    tunnels: &Mutex<Option<Vec<TcpStream>>>,
+    delay: Duration,
+) -> std::io::Result<()> {
     let head: Vec<String> =
         BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let address = head.first().and_then(|line| line.strip_prefix("CONNECT ")?.split(' ').next());
@@ -90,13 +125,11 @@ fn tunnel(mut client: TcpStream, tunnels: &Mutex<Option<Vec<TcpStream>>>) -> std
     }
     let server = TcpStream::connect(address)?;
     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
-    let copy = |mut from: &TcpStream, mut to: &TcpStream| {
-        drop(std::io::copy(&mut from, &mut to));
-        drop(to.shutdown(Shutdown::Both));
-    };
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
     std::thread::scope(|scope| {
-        scope.spawn(|| copy(&client, &server));
-        copy(&server, &client);
+        scope.spawn(|| forward(&client, &server, delay));
+        forward(&server, &client, delay);
     });
     Ok(())
 }
@@ -110,10 +143,14 @@ pub(super) struct Poller {
 
 impl Poller {
     pub(super) fn start(dev: &DevCluster, link: &Link, token: &str, name: &str) -> Poller {
+        Poller::spawn(dev, Poller::command(dev, link), token, name)
+    }
+
+    pub(super) fn command(dev: &DevCluster, link: &Link) -> Command {
         let mut command = Command::new(program());
         command.args(["poller", "--server", &dev.address("CONSOLE", "n1")]);
         command.env_clear().env("HTTPS_PROXY", format!("http://127.0.0.1:{}", link.port));
-        Poller::spawn(dev, command, token, name)
+        command
     }
 
     /// Completes and runs a command that ends with `poller --server ADDRESS` or further options.

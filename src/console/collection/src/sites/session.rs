@@ -441,6 +441,13 @@ impl Session<'_> {
                 self.requests.insert(self.last_request, (connection, number));
                 self.outbox.send(&ToPoller::Request(self.last_request, payload))?;
             }
+            SourceEvent::PollerRequestInput(request, input) => {
+                if let Some((number, _)) =
+                    self.requests.iter().find(|(_, origin)| **origin == (connection, request))
+                {
+                    self.outbox.send(&ToPoller::RequestInput(*number, input))?;
+                }
+            }
             SourceEvent::PollerRequestEnded(ended) => {
                 self.end_requests(|id, number| (id, number) == (connection, ended))?;
             }

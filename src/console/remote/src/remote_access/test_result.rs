@@ -10,7 +10,9 @@ use maud::Html;
 const MAX_GREETING_LEN: usize = 200;
 
 fn headline(attempts: &[RemoteAttempt]) -> (&'static str, String) {
-    let has_gateway = attempts.iter().any(|attempt| attempt.kind != "gateway_unavailable");
+    let has_gateway = attempts
+        .iter()
+        .any(|attempt| !matches!(attempt.kind.as_str(), "gateway_unavailable" | "site_unavailable"));
     match (attempts.iter().filter(|attempt| attempt.is_success).count(), attempts.len()) {
         (0, _) if !has_gateway => ("unknown", tr("No gateway is available").to_owned()),
         (0, _) => ("critical", tr("Not reachable").to_owned()),

@@ -107,6 +107,9 @@ pub(super) fn advice(kind: FailureKind, destination: &Destination) -> String {
         FailureKind::GatewayUnavailable => "Reconnect to use another node. If it happens again, check the Cluster \
              page, and that the service elpis-remote-gateway runs on this node."
             .to_owned(),
+        FailureKind::SiteUnavailable => "Check that the site is connected, and that each of its pollers has \
+             REMOTE_SESSIONS=yes in poller.conf, or the option --remote-sessions."
+            .to_owned(),
         FailureKind::Other => "Check the log of this node's remote gateway.".to_owned(),
     }
 }

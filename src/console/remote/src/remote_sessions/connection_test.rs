@@ -52,6 +52,7 @@ async fn test(
     let is_configured =
         configured.as_ref().is_some_and(|target| request.port.is_none_or(|port| port == target.port));
     authorize(caller.access(), &agent, is_configured)?;
+    let site = store.agent_site(agent.id).await?;
     let target = target_to_test(&agent, protocol, configured, request.port)?;
     let _permit = app.remote.test_permits.try_acquire().map_err(|_| {
         let text = format!(
@@ -64,13 +65,12 @@ async fn test(
     audit_in_advance(caller, &description).await?;
 
     let destination = target.destination();
-    let test = Request::Test {
-        destination: destination.clone(),
-        policy: policy::build(app, settings.allows_local).await,
-    };
     let nodes =
         node_selection::candidates(&app.link.map().borrow(), GatewayNode::local(app), &target.node, "");
-    let results = join_all(nodes.iter().map(|node| attempt(app, node, &test, &destination))).await;
+    let route = policy::route(app, nodes, (&destination, &site), settings.allows_local).await;
+    let route = route.map_err(|failure| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, failure.message))?;
+    let test = Request::Test { destination: destination.clone(), policy: route.policy.clone() };
+    let results = join_all(route.nodes.iter().map(|node| attempt(app, node, &test, &destination))).await;
     let (attempts, outcomes): (Vec<_>, Vec<_>) = results.into_iter().unzip();
     let (method, suggestion) = advice::suggest_method(&destination, &outcomes);
     Ok(RemoteTestResult {

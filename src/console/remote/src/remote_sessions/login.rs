@@ -58,18 +58,22 @@ pub(super) async fn run(
         &target.node,
         &started.avoid_node,
     );
+    let destination = target.destination();
+    let route = policy::route(app, nodes, (&destination, &started.site), started.settings.allows_local).await;
+    let route = route.map_err(|failure| Err(describe(session, &failure, Vec::new())))?;
+    let nodes = &route.nodes;
     output.send(PageMessage::Connecting { node: nodes[0].name.clone() }).await;
     let size = terminal_size(open.columns, open.rows);
     let request = SessionRequest {
-        destination: target.destination(),
-        policy: policy::build(app, started.settings.allows_local).await,
+        destination,
+        policy: route.policy.clone(),
         login: merge_login(&started.login, target.protocol, open),
         size,
         pinned_key: target.host_key.clone(),
     };
     let mut attempts = Vec::new();
     let (mut connection, first) =
-        match Box::pin(node_selection::open(app, &nodes, request, &mut attempts)).await {
+        match Box::pin(node_selection::open(app, nodes, request, &mut attempts)).await {
             Ok(opened) => opened,
             Err(failure) => return Err(Err(describe(session, &failure, attempts))),
         };

@@ -1,12 +1,16 @@
-//! Collects the addresses and ports of the cluster's own services, which gateways must refuse.
+//! Decides how gateways reach a device: through its site, or else directly, unless it is one of the cluster's own services.
 
+use super::gateway::{self, GatewayNode};
+use super::site_relay;
 use elpis_console_core::app::App;
 use elpis_node_api::{ClusterMap, VIP_JOB_PREFIX};
 use elpis_remote_protocol::policy::Policy;
+use elpis_remote_protocol::{Destination, Failure};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
 
 /// The ports of the console, the node daemon, the spool, the database proxy, SQL access, status pages and the Tentacle
 /// server on an appliance.
@@ -14,7 +18,32 @@ const STANDARD_PORTS: [u16; 8] = [80, 443, 7946, 7947, 7948, 7949, 7950, 41121];
 const DATABASE_PORT: u16 = 3306;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn build(app: &App, allows_local: bool) -> Policy {
+/// The way to a device. Keep it until the gateway has connected.
+pub(super) struct Route {
+    /// The nodes to try, in order.
+    pub(super) nodes: Vec<GatewayNode>,
+    pub(super) policy: Policy,
+    _relay: Option<AbortOnDropHandle<()>>,
+}
+
+/// Returns the way to a destination, which `nodes` try unless it is in a site.
+pub(super) async fn route(
+    app: &App,
+    nodes: Vec<GatewayNode>,
+    (destination, site): (&Destination, &str),
+    allows_local: bool,
+) -> Result<Route, Failure> {
+    if site.is_empty() {
+        return Ok(Route { nodes, policy: build(app, allows_local).await, _relay: None });
+    }
+    let local = GatewayNode::local(app);
+    let listening = site_relay::listen(app, site, destination, allows_local).await;
+    let (relay, handle) = listening.map_err(|error| gateway::unavailable(&local.name, error))?;
+    let policy = Policy { allows_local, relay: Some(relay), ..Policy::default() };
+    Ok(Route { nodes: vec![local], policy, _relay: Some(handle) })
+}
+
+async fn build(app: &App, allows_local: bool) -> Policy {
     // Only the status has the nodes' cluster ports.
     let nodes = match app.node.get().await {
         Ok(status) => status.nodes.clone(),
@@ -29,6 +58,7 @@ pub(super) async fn build(app: &App, allows_local: bool) -> Policy {
         allows_local,
         cluster_addresses: addresses.into_iter().collect(),
         cluster_ports: ports.into_iter().collect(),
+        relay: None,
     }
 }
 

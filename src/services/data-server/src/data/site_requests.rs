@@ -61,6 +61,11 @@ impl Switchboard {
                 let (_, requester) = self.pending.get(&(id, number))?;
                 requester.send(&ToSource::SiteResponse(Ok((sender.node.to_string(), payload))));
             }
+            ToDataServer::SiteInput(input) => {
+                let ((poller, number), _) =
+                    self.pending.iter().find(|(_, (requester, _))| *requester == id)?;
+                self.pollers.get(poller)?.send(&ToSource::PollerRequestInput(*number, input));
+            }
             other => return Some(other),
         }
         None

@@ -315,9 +315,10 @@ fn split_by_lane(
         shards.iter().copied().filter(|shard| lane(*shard) == number).collect()
     };
     match message {
-        ToDataServer::Hello { .. } | ToDataServer::SiteRequest { .. } | ToDataServer::PollerResponse(..) => {
-            Default::default()
-        }
+        ToDataServer::Hello { .. }
+        | ToDataServer::SiteRequest { .. }
+        | ToDataServer::PollerResponse(..)
+        | ToDataServer::SiteInput(_) => Default::default(),
         ToDataServer::Poller(state) => {
             std::array::from_fn(|_| Some(SourceMessage::Poller(id, state.clone())))
         }

@@ -239,6 +239,7 @@ impl Engine {
             | SourceEvent::Requeued
             | SourceEvent::Refused(_)
             | SourceEvent::PollerRequest(..)
+            | SourceEvent::PollerRequestInput(..)
             | SourceEvent::PollerRequestEnded(_) => {}
         }
     }

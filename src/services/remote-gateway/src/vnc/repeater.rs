@@ -93,7 +93,8 @@ mod tests {
     #[test]
     fn the_policy_applies_to_the_destination_in_mode_one() {
         let cluster_addresses = vec!["192.0.2.1".parse().unwrap()];
-        let policy = Policy { allows_local: false, cluster_addresses, cluster_ports: vec![3306] };
+        let policy =
+            Policy { allows_local: false, cluster_addresses, cluster_ports: vec![3306], relay: None };
         for host in [
             "127.0.0.1",
             "::ffff:127.0.0.1",

@@ -55,4 +55,10 @@ async fn only_managers_test_what_is_not_configured() {
     let response =
         site.admin().await.post("/remote/test", json!({ "agent": "roaming", "protocol": "vnc" })).await;
     assert!(response.status == 400 && response.text.contains("no usable address"), "{}", response.text);
+
+    // From the nodes, the address of an agent in a site is that of another host.
+    site.api("POST", "/sites", json!({ "name": "branch" })).await;
+    site.api("PATCH", &format!("/agents/{AGENT}"), json!({ "site": "branch" })).await;
+    let response = kim.post("/remote/test", request(None)).await;
+    assert!(response.text.contains(r#""kind":"site_unavailable""#), "{}", response.text);
 }

@@ -206,6 +206,9 @@ pub(crate) struct PollerOptions {
     /// File with the password that those agents must send
     #[arg(long, value_name = "FILE", requires = "tentacle_listen")]
     pub(crate) tentacle_password_file: Option<PathBuf>,
+    /// Let the cluster's SSH, Telnet and VNC sessions reach the site's devices
+    #[arg(long)]
+    pub(crate) remote_sessions: bool,
 }
 
 /// Parses a console's address, also as a URL, into `HOST:PORT`.

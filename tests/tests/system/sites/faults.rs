@@ -1,0 +1,98 @@
+//! Lost sites whose pollers return separately, forward reports, or lose their node.
+
+use super::*;
+use crate::support::dev::program;
+use crate::support::network::run;
+use elpis_test_devices::free_port;
+use std::process::Command;
+
+#[test]
+#[ignore = "takes a minute: make test-faults"]
+fn the_results_of_a_poller_that_returns_late_enter_the_history() {
+    let (dev, target) = (DevCluster::up(&["--nodes", "1"]), Target::start());
+    let (token, links) = (add_site(&dev, "branch"), [Link::start(), Link::start()]);
+    add_checks(&dev, "branch", &target, AGENT_COUNT);
+    let _pollers =
+        [Poller::start(&dev, &links[0], &token, "first"), Poller::start(&dev, &links[1], &token, "second")];
+    wait_for_runners(&dev, "branch", &["first", "second"]);
+    target.serve(&dev, true, 2 * AGENT_COUNT);
+    links.iter().for_each(Link::cut);
+    target.serve(&dev, false, 4 * AGENT_COUNT);
+    target.serve(&dev, true, AGENT_COUNT);
+    links[0].restore();
+    wait_for_runners(&dev, "branch", &["first"]);
+    let with_outage = |table: &str, condition: &str| {
+        dev.count(&format!("SELECT COUNT(DISTINCT id_agent_module) FROM {table} JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND {condition}"))
+    };
+    let in_samples = || with_outage("tagent_data", "data=0");
+    let of_first = in_samples();
+    assert!((1..AGENT_COUNT as i64).contains(&of_first), "{of_first}");
+    links[1].restore();
+    dev.wait_until("all checks have the outage", TIMEOUT, || in_samples() == AGENT_COUNT as i64);
+    assert_eq!(with_outage("tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
+    wait_for_runners(&dev, "branch", &["first", "second"]);
+}
+
+#[test]
+#[ignore = "takes two minutes: make test-faults"]
+fn a_replay_survives_the_loss_of_its_node() {
+    let dev = DevCluster::up(&[]).with_all_nodes();
+    lose_and_replay(&dev, 1, || drop(dev.run(&["dev", "kill", "n2"])));
+}
+
+#[test]
+#[ignore = "takes two minutes: make test-faults"]
+fn a_software_agent_in_a_lost_site_is_unreachable_and_its_replay_pages_nobody() {
+    let (dev, link, webhook) = (DevCluster::up(&["--nodes", "1"]), Link::start(), Recorder::webhook());
+    dev.run(&["alert", "setup", "--webhook", &format!("http://127.0.0.1:{}/", webhook.port)]);
+    let (mut command, address) = (Poller::command(&dev, &link), format!("127.0.0.1:{}", free_port()));
+    command.args(["--tentacle-listen", &address]);
+    let _poller = Poller::spawn(&dev, command, &add_site(&dev, "branch"), "first");
+    let wait_for_site = || {
+        dev.wait_for_json("it connects", TIMEOUT, &["site", "show", "branch"], |site| {
+            site["state"] == "connected"
+        })
+    };
+    let report = |value: u32| {
+        let (now, file) = (dev.count("SELECT UNIX_TIMESTAMP()"), dev.dir().join(format!("web.{value}.data")));
+        let module = format!(
+            "<module><name>branch</name><type>generic_data</type><min_critical>90</min_critical><data>{value}</data></module>"
+        );
+        std::fs::write(&file, format!("<agent_data agent_name='web' interval='10'>{module}</agent_data>"))
+            .unwrap();
+        run(Command::new(program()).args(["tentacle-client", "send", "--server", &address]).arg(file));
+        dev.wait_until("the next second begins", TIMEOUT, || dev.count("SELECT UNIX_TIMESTAMP()") > now + 1);
+    };
+    let wait_for_value = |value: &str| {
+        wait_for_checks(
+            &dev,
+            "branch",
+            value,
+            |modules| matches!(modules, [one] if one["value"] == value && one["status"] == "normal"),
+        )
+    };
+    wait_for_site();
+    report(1);
+    wait_for_value("1.00000");
+
+    link.cut();
+    report(95);
+    dev.wait_for_json("the agent is unreachable", TIMEOUT, &["agent", "show", "web@branch"], |agent| {
+        agent.to_string().contains(r#""host_state":"unreachable""#)
+    });
+    let notifications =
+        || Vec::from_iter(webhook.received().into_iter().filter(|text| text.contains("branch")));
+    dev.wait_until("the site is notified", TIMEOUT, || !notifications().is_empty());
+    let problems = dev.json(&["problem", "list"]).to_string();
+    assert!(problems.contains("Site branch") && !problems.contains("web@branch"), "{problems}");
+    report(2);
+    link.restore();
+    wait_for_value("2.00000");
+    dev.run(&["agent", "set", "web@branch", "--interval", "1h"]);
+    wait_for_site();
+    dev.wait_until("the recovery is notified", TIMEOUT, || notifications().len() >= 2);
+    let received = notifications();
+    assert!(received.iter().all(|text| !text.contains("web@branch")), "{received:#?}");
+    let stored = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND data=95";
+    assert_eq!(dev.count(stored), 1);
+}
