@@ -153,6 +153,8 @@ pub(crate) struct CachedAgent {
     pub(crate) parent_name: String,
     /// Time of the last report (cluster time, Unix seconds).
     pub(crate) last_report: i64,
+    /// The same for a report that no poller has forwarded; 0 = none since the agent was loaded.
+    pub(crate) last_direct_report: i64,
     /// The current period without reports, if modules have turned unknown in it.
     pub(crate) silence: Option<Silence>,
     /// The minutes (Unix seconds / 60) of the last recorded report and check response.
@@ -221,6 +223,7 @@ impl CachedAgent {
             if gap_start < since && modules.iter().any(went_unknown_in_gap) { gap_start } else { 0 };
         let mut cached = CachedAgent {
             last_report: agent.last_contact,
+            last_direct_report: 0,
             silence: Silence::at_load(&modules, agent.last_contact),
             contact_minutes: (0, 0),
             shard: agent.shard().number(),
@@ -430,6 +433,7 @@ impl AgentCache {
             fresh.next_position = fresh.next_position.max(cached.next_position);
             fresh.former_site = if cached.site == fresh.site { cached.former_site } else { cached.site };
             (fresh.last_samples, fresh.last_report) = (cached.last_samples, cached.last_report);
+            fresh.last_direct_report = cached.last_direct_report;
             (fresh.info, fresh.clock_skew, fresh.parent_name, fresh.remark_events) =
                 (cached.info, cached.clock_skew, cached.parent_name, cached.remark_events);
             (fresh.no_data_event_at, fresh.last_gap) = (cached.no_data_event_at, cached.last_gap);

@@ -123,6 +123,7 @@ impl UnknownDetector {
                 {
                     module.report_state.late_series = None;
                 }
+                let pin = sites::pin_of(pin, &cached.agent, module, cached.last_direct_report);
                 if sites::needs_review(pin, module) {
                     let full_module = module.to_module();
                     let coverage = coverage(cached.shard, pin, &full_module);

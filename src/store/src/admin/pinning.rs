@@ -138,7 +138,7 @@ pub(crate) async fn load_for_agents(
         let (nodes, has_fallback) = groups.effective(own, loaded.agent.group);
         match groups.site(&loaded.overrides.site, loaded.agent.group) {
             "" if has_checks(loaded) => {
-                (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback)
+                (loaded.pinned_nodes, loaded.has_pin_fallback) = (nodes.to_vec(), has_fallback);
             }
             site => loaded.site = site.to_owned(),
         }

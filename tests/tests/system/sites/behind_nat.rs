@@ -227,8 +227,11 @@ fn assigns_traps_by_site(dev: &DevCluster, [north, south]: &[Site<'_>; 2]) {
 
 fn confines_reports_to_their_site(dev: &DevCluster, [north, south]: &[Site<'_>; 2]) {
     north.report("web", 1);
-    south.report("web", 2);
     wait_for_module(dev, "web@north", "load", ("value", "1.00000"));
+    dev.run(&words("settings set --new-agents hold"));
+    south.report("web", 2);
+    dev.wait_until("it is held", TIMEOUT, || dev.try_run(&words("agent approve web@south")).0);
+    dev.run(&words("settings set --new-agents accept"));
     wait_for_module(dev, "web@south", "load", ("value", "2.00000"));
     let groups = "USE elpis; SELECT g.name FROM tagent a JOIN tgroup g USING (id_group) WHERE a.name LIKE 'web@%' ORDER BY a.name";
     assert_eq!(dev.sql(groups), ["north", "south"]);

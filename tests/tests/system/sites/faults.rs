@@ -96,3 +96,36 @@ fn a_software_agent_in_a_lost_site_is_unreachable_and_its_replay_pages_nobody() 
     let stored = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND data=95";
     assert_eq!(dev.count(stored), 1);
 }
+
+#[test]
+#[ignore = "takes half a minute: make test-faults"]
+fn a_site_does_not_excuse_a_module_that_is_missing_from_direct_reports() {
+    let dev = DevCluster::up(&["--nodes", "1"]);
+    add_site(&dev, "branch");
+    dev.run(&["agent", "add", "web", "--site", "branch"]);
+    let report = |name: &str| {
+        let now = dev.count("SELECT UNIX_TIMESTAMP()");
+        let (file, module) = (
+            dev.dir().join(format!("web.{now}.data")),
+            format!("<module><name>{name}</name><type>generic_data</type><data>{now}</data></module>"),
+        );
+        std::fs::write(&file, format!("<agent_data agent_name='web' interval='3'>{module}</agent_data>"))
+            .unwrap();
+        run(Command::new(program())
+            .args(["tentacle-client", "send", "--server", &dev.address("TENTACLE", "n1")])
+            .arg(file));
+    };
+    report("branch");
+    wait_for_checks(
+        &dev,
+        "branch",
+        "it has arrived",
+        |modules| matches!(modules, [one] if one["status"] == "normal"),
+    );
+    wait_for_checks(&dev, "branch", "it is missing", |modules| {
+        report("other");
+        modules[0]["status"] == "unknown"
+    });
+    let modules = dev.json(&["module", "list", "--agent", "web"]).to_string();
+    assert!(!modules.contains("Site unreachable"), "{modules}");
+}

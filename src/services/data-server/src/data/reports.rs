@@ -481,6 +481,9 @@ impl Reports {
         }
         if let Some(forwarded) = &parsed.forwarded {
             eval.alerts.note_forwarded_report(&forwarded.site, resolved.agent);
+        } else if let Some(agent) = eval.cache.get_mut(resolved.agent).filter(|_| parsed.trap_alert.is_none())
+        {
+            agent.last_direct_report = parsed.received_ms.div_euclid(1000);
         }
         let (over_limit, measurements) = (resolved.over_limit.take(), parsed.measurements.as_deref());
         let (is_from_agent, received) = (parsed.trap_alert.is_none(), parsed.received_ms.div_euclid(1000));

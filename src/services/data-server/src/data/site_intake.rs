@@ -7,7 +7,7 @@ use super::incoming::{Forwarded, IncomingReport, Origin};
 use super::late_samples::merge_late_sample;
 use super::reports::{ReportOutcome, Reports};
 use super::sources::{DeliveredCheck, Receipt};
-use elpis_monitor::site::{forwarded_name, site_of};
+use elpis_monitor::site::forwarded_name;
 use elpis_monitor::trap::CATCH_ALL_AGENT;
 use elpis_monitor::{AgentId, ModuleId, Reading, Remark};
 use std::collections::BTreeMap;
@@ -79,11 +79,11 @@ pub(super) fn confine(header: &mut ReportHeader, Forwarded { site, agent }: &For
     }
 }
 
-/// Returns whether a poller has forwarded a report for an agent that is outside its site, or that it may not create.
+/// Returns whether a poller has forwarded a report for an agent that is outside its site. The poller's gateway has chosen the
+/// name, so an unknown one either ends with the site or is that of an agent which has just been added to it.
 pub(super) fn is_foreign(eval: &Evaluation, report: &IncomingReport) -> bool {
-    report.forwarded.as_deref().is_some_and(|Forwarded { site, agent }| match eval.agent_named(agent) {
-        Some(cached) => cached.site != *site || agent == CATCH_ALL_AGENT,
-        None => site_of(agent) != site,
+    report.forwarded.as_deref().is_some_and(|Forwarded { site, agent }| {
+        agent == CATCH_ALL_AGENT || eval.agent_named(agent).is_some_and(|cached| cached.site != *site)
     })
 }
 

@@ -2,6 +2,7 @@
 
 use super::Coverage;
 use crate::agent_cache::{CachedModule, NodePin, is_probed};
+use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::site::{self, LOST_AFTER_S};
 use elpis_monitor::{Agent, Context, Module, ModuleState, Outcome, detect_unknown, effective_interval};
 use std::num::NonZeroI64;
@@ -11,6 +12,26 @@ use std::ops::ControlFlow;
 const RETURN_TIMEOUT_S: i64 = 360;
 const NO_RESULT: &str =
     "no result has arrived since its site was unreachable; test the check, or start the agent";
+
+/// Returns the pin that decides about a module. A site excuses nothing of the built-in agent, nor a module that is missing
+/// from the reports which its agent sends directly.
+pub(super) fn pin_of<'a>(
+    pin: NodePin<'a>,
+    agent: &Agent,
+    module: &CachedModule,
+    last_direct_report: i64,
+) -> NodePin<'a> {
+    let is_omitted = || {
+        !is_probed(&module.settings)
+            && last_direct_report
+                > module.state.utimestamp + i64::from(effective_interval(agent, &module.settings))
+    };
+    if !pin.site.is_empty() && (is_built_in(&agent.name) || is_omitted()) {
+        NodePin { site: "", ..pin }
+    } else {
+        pin
+    }
+}
 
 /// Returns whether [`review`] applies to a module. Its agent may have left a site that was lost.
 pub(super) fn needs_review(pin: NodePin<'_>, module: &CachedModule) -> bool {
