@@ -67,8 +67,14 @@ async fn copy(
         sent.map_err(|_| Error::from(ErrorKind::BrokenPipe))
     };
     let receive = async {
-        while let Some(message) = timeout(MAX_SILENCE, input.recv()).await? {
-            match decode(&message).map_err(|_| violation())? {
+        let mut max_silence = MAX_SILENCE;
+        while let Some(message) = timeout(max_silence, input.recv()).await? {
+            let segment = decode(&message).map_err(|_| violation())?;
+            // The peer may then leave, while its last data waits for a stalled connection.
+            if matches!(segment, Segment::End) {
+                max_silence = Duration::MAX;
+            }
+            match segment {
                 Segment::Heartbeat => {}
                 Segment::Ack if credit.available_permits() < WINDOW => credit.add_permits(1),
                 Segment::Ack => return Err(violation()),

@@ -9,7 +9,7 @@ use elpis_test_devices::{Sshd, free_port};
 fn a_session_passes_through_a_poller_that_allows_it() {
     let (dev, link, sshd) = (DevCluster::up(&["--nodes", "1"]), Link::start(), Sshd::start());
     let (token, port) = (add_site(&dev, "branch"), sshd.port().to_string());
-    dev.run(&["settings", "set", "--remote-access", "yes"]);
+    dev.run(&["settings", "set", "--remote-access", "yes", "--remote-allow-local", "no"]);
     dev.run(&["agent", "add", "device", "--site", "branch", "--address", "127.0.0.1"]);
     let test = |port: &str, expected: &str| {
         let (_, output) = dev.try_run(&["remote", "test", "device", "--protocol", "ssh", "--port", port]);
@@ -25,7 +25,7 @@ fn a_session_passes_through_a_poller_that_allows_it() {
     };
     test(&port, "no poller of the site branch is connected");
     let closed = start("closed", &[]);
-    test(&port, "poller closed@branch: it does not allow remote sessions");
+    test(&port, "closed@branch reports: it does not allow remote sessions");
     drop(closed);
     let _poller = start("open", &["--remote-sessions"]);
     test(&port, "is a loopback address");
@@ -62,6 +62,16 @@ fn a_session_passes_through_a_poller_that_allows_it() {
         let client =
             SignedInClient::sign_in(&dev.address("CONSOLE", "n1"), connector, &dev.read("admin.password"))
                 .await?;
+        for (answer, outcome) in [("no", "closed"), (" Yes", "connected")] {
+            let mut terminal = client.start_ssh("device", "", "").await?;
+            let prompt = terminal.wait_for_message("prompt").await?.to_string();
+            assert!(
+                prompt.contains(&sshd.host_key_fingerprint()) && !sshd.log().contains("Accepted"),
+                "{prompt}"
+            );
+            terminal.send(&serde_json::json!({ "type": "answer", "responses": [answer] }))?;
+            terminal.wait_for_message(outcome).await?;
+        }
         let mut terminal = client.open_ssh("device", "", "").await?;
         terminal.type_text("seq 100000 | tee numbers; echo lines-$(wc -l <numbers); exit\n")?;
         terminal.wait_for_output("100000\r\nlines-100000").await?;

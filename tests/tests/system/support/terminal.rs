@@ -77,17 +77,23 @@ impl SignedInClient {
         Ok(serde_json::from_str(response.body())?)
     }
 
-    /// Requests a ticket, opens the WebSocket, and waits until the device has accepted the login.
-    pub(crate) async fn open_ssh(&self, agent: &str, user: &str, private_key: &str) -> Result<Terminal> {
+    /// Requests a ticket, opens the WebSocket, and presents the ticket.
+    pub(crate) async fn start_ssh(&self, agent: &str, user: &str, private_key: &str) -> Result<Terminal> {
         let body = json!({ "agent": agent, "protocol": "ssh" }).to_string();
         let ticket = self.call_api(Request::post("/api/v1/remote/tickets"), body).await?["ticket"].take();
         let mut request = format!("wss://{}/remote/socket", self.address).into_client_request()?;
         request.headers_mut().insert(COOKIE, self.cookie.parse()?);
         request.headers_mut().insert(ORIGIN, format!("https://{}", self.address).parse()?);
         let (socket, _) = tokio_tungstenite::client_async(request, self.connect().await?).await?;
-        let mut terminal = Terminal::start(socket);
+        let terminal = Terminal::start(socket);
         let open = json!({ "type": "open", "ticket": ticket, "columns": 80, "rows": 24, "user": user, "private_key": private_key });
-        terminal.outgoing.try_send(Message::text(open.to_string()))?;
+        terminal.send(&open)?;
+        Ok(terminal)
+    }
+
+    /// Starts a session, and waits until the device has accepted the login.
+    pub(crate) async fn open_ssh(&self, agent: &str, user: &str, private_key: &str) -> Result<Terminal> {
+        let mut terminal = self.start_ssh(agent, user, private_key).await?;
         let connected = terminal.wait_for_message("connected").await?;
         connected["node"].as_str().context("the message names no node")?.clone_into(&mut terminal.node);
         Ok(terminal)
@@ -146,6 +152,10 @@ impl Terminal {
             }
         });
         Terminal { outgoing, incoming, node: String::new(), unacknowledged_bytes: 0 }
+    }
+
+    pub(crate) fn send(&self, message: &Value) -> Result<()> {
+        self.outgoing.try_send(Message::text(message.to_string())).context("the session has ended")
     }
 
     pub(crate) fn type_text(&self, text: &str) -> Result<()> {

@@ -36,7 +36,8 @@ pub(super) struct GatewayConnection {
     pub(super) node: String,
     pub(super) reader: GatewayReader,
     pub(super) writer: GatewayWriter,
-    _tunnel: Option<AbortOnDropHandle<()>>,
+    /// Carries the connection to another node, or the gateway's to a site.
+    pub(super) tunnel: Option<AbortOnDropHandle<()>>,
 }
 
 impl GatewayConnection {
@@ -50,7 +51,7 @@ impl GatewayConnection {
             node: node.name.clone(),
             reader: FrameReader::new(Box::new(reader)),
             writer: FrameWriter::new(Box::new(writer)),
-            _tunnel: tunnel,
+            tunnel,
         }
     }
 }

@@ -10,12 +10,17 @@ use super::session::{Outcome, Session};
 use elpis_api::remote_sessions::RemoteAttempt;
 use elpis_console_core::auth::remote_sessions::records;
 use elpis_remote_protocol::{
-    ConsoleMessage, Failure, FailureKind, Frame, GatewayMessage, HostKey, Login, Protocol, TerminalSize,
+    ConsoleMessage, Failure, FailureKind, Frame, GatewayMessage, HostKey, Login, Prompt, Protocol, Question,
+    TerminalSize,
 };
 use elpis_store::remote::{EndReason, HostKeyVerdict};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+
+/// The gateway allows no more for a whole login.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Why logging in has stopped.
 enum Stop {
@@ -81,7 +86,11 @@ pub(super) async fn run(
         output.send(PageMessage::Connecting { node: connection.node.clone() }).await;
     }
     let (failure, keys) = match Box::pin(authenticate(session, &mut connection, first, input, size)).await {
-        Ok(size) => return Ok((connection, size)),
+        Ok(size) => {
+            // Only this node's gateway has a relay, and it needs no other tunnel.
+            connection.tunnel = connection.tunnel.or(route.relay);
+            return Ok((connection, size));
+        }
         Err(Stop::Ended(outcome)) => return Err(outcome),
         Err(Stop::Failed(failure)) => (failure, None),
         Err(Stop::HostKeyChanged { pinned, presented }) => {
@@ -128,6 +137,9 @@ async fn authenticate(
     loop {
         match message {
             GatewayMessage::HostKey(key) => {
+                if !session.started.site.is_empty() && session.started.target.host_key.is_none() {
+                    confirm_host_key(session, &key, input, &mut size).await?;
+                }
                 verify_host_key(session, key).await?;
                 send(connection, &ConsoleMessage::AcceptHostKey).await;
             }
@@ -166,6 +178,36 @@ async fn authenticate(
                 Input::Message(_) | Input::Data(_) => {}
             }
         };
+    }
+}
+
+/// Asks before a first key is trusted. A compromised poller could otherwise pose as the device, and receive the password.
+async fn confirm_host_key(
+    session: &Session<'_>,
+    key: &HostKey,
+    input: &mut mpsc::Receiver<Input>,
+    size: &mut TerminalSize,
+) -> Result<(), Stop> {
+    let message = format!(
+        "the poller presents the host key {}; compare it with the device's, because a poller could pose as the device",
+        key.fingerprint
+    );
+    let questions = vec![Question { label: "Type yes to trust this key".to_owned(), is_secret: false }];
+    session.output.send(PageMessage::Prompt(Prompt { message, questions, is_from_device: false })).await;
+    let answer = async {
+        loop {
+            match input.recv().await? {
+                Input::Message(BrowserMessage::Answer { responses }) => return responses.into_iter().next(),
+                Input::Message(BrowserMessage::Resize { columns, rows }) => {
+                    *size = terminal_size(columns, rows);
+                }
+                Input::Message(_) | Input::Data(_) => {}
+            }
+        }
+    };
+    match timeout(CONFIRMATION_TIMEOUT, answer).await {
+        Ok(Some(answer)) if answer.0.trim().eq_ignore_ascii_case("yes") => Ok(()),
+        _ => Err(Stop::Ended(Ok("the host key was not confirmed, so no credentials were sent".to_owned()))),
     }
 }
 

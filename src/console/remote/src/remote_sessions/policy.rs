@@ -18,12 +18,12 @@ const STANDARD_PORTS: [u16; 8] = [80, 443, 7946, 7947, 7948, 7949, 7950, 41121];
 const DATABASE_PORT: u16 = 3306;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way to a device. Keep it until the gateway has connected.
+/// The way to a device. Connections to a site end with its `relay`.
 pub(super) struct Route {
     /// The nodes to try, in order.
     pub(super) nodes: Vec<GatewayNode>,
     pub(super) policy: Policy,
-    _relay: Option<AbortOnDropHandle<()>>,
+    pub(super) relay: Option<AbortOnDropHandle<()>>,
 }
 
 /// Returns the way to a destination, which `nodes` try unless it is in a site.
@@ -34,13 +34,13 @@ pub(super) async fn route(
     allows_local: bool,
 ) -> Result<Route, Failure> {
     if site.is_empty() {
-        return Ok(Route { nodes, policy: build(app, allows_local).await, _relay: None });
+        return Ok(Route { nodes, policy: build(app, allows_local).await, relay: None });
     }
     let local = GatewayNode::local(app);
     let listening = site_relay::listen(app, site, destination, allows_local).await;
     let (relay, handle) = listening.map_err(|error| gateway::unavailable(&local.name, error))?;
     let policy = Policy { allows_local, relay: Some(relay), ..Policy::default() };
-    Ok(Route { nodes: vec![local], policy, _relay: Some(handle) })
+    Ok(Route { nodes: vec![local], policy, relay: Some(handle) })
 }
 
 async fn build(app: &App, allows_local: bool) -> Policy {

@@ -1,4 +1,4 @@
-//! Leads this node's gateway to a device in a site. The gateway still logs in, so a poller gets no SSH credential.
+//! Leads this node's gateway to a device in a site. The gateway still logs in, so SSH stays encrypted as far as the device.
 
 use elpis_console_core::app::App;
 use elpis_console_core::auth::sessions::constant_time_eq;
@@ -13,7 +13,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,9 +22,11 @@ const TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_UNVERIFIED: usize = 16;
 /// A poller takes up to 13 s to resolve a name and connect.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time for the gateway to deliver the last input after its session has ended.
+const CLOSE_GRACE: Duration = Duration::from_secs(3);
 const MAX_MESSAGE_CHARS: usize = 600;
 
-/// Opens a port that leads to a destination in a site. Dropping the handle closes the port, but not its connections.
+/// Opens a port that leads to a destination in a site. Dropping the handle closes the port, and soon its connections.
 pub(super) async fn listen(
     app: &App,
     site: &str,
@@ -41,9 +44,9 @@ pub(super) async fn listen(
     };
     let (client, request) =
         (SiteClient::new(&app.link, site), SiteRequest::Tunnel { host, port, allows_local });
-    let stop = app.stop.clone();
     let accept = async move {
-        let mut unverified = FuturesUnordered::new();
+        let (mut unverified, closed) = (FuturesUnordered::new(), CancellationToken::new());
+        let _guard = closed.drop_guard_ref();
         loop {
             tokio::select! {
                 accepted = listener.accept(), if unverified.len() < MAX_UNVERIFIED => match accepted {
@@ -52,8 +55,7 @@ pub(super) async fn listen(
                 },
                 Some(verified) = unverified.next() => match verified {
                     Ok(stream) => {
-                        let relaying = relay_one(stream, client.clone(), request.clone());
-                        tokio::spawn(stop.clone().run_until_cancelled_owned(relaying));
+                        tokio::spawn(relay_one(stream, client.clone(), request.clone(), closed.clone()));
                     }
                     Err(error) => tracing::warn!(%error, "refused a connection that is not the remote gateway's"),
                 },
@@ -72,7 +74,12 @@ async fn verify(mut stream: TcpStream, token: &str) -> Result<TcpStream> {
         .ok_or_else(|| ErrorKind::PermissionDenied.into())
 }
 
-async fn relay_one(mut stream: TcpStream, client: SiteClient, request: SiteRequest) {
+async fn relay_one(
+    mut stream: TcpStream,
+    client: SiteClient,
+    request: SiteRequest,
+    closed: CancellationToken,
+) {
     let relay = async {
         let opened = open(&client, &request).await;
         let reply = serde_json::to_vec(&opened.as_ref().map(|(_, address)| address))?;
@@ -83,9 +90,12 @@ async fn relay_one(mut stream: TcpStream, client: SiteClient, request: SiteReque
             Err(_) => Ok(()),
         }
     };
-    // The gateway notices it too, and the session's end is audited.
-    if let Err(error) = Box::pin(relay).await {
-        tracing::debug!(%error, "a connection through a poller was interrupted");
+    tokio::select! {
+        // The gateway notices it too, and the session's end is audited.
+        result = Box::pin(relay) => if let Err(error) = result {
+            tracing::debug!(%error, "a connection through a poller was interrupted");
+        },
+        () = async { closed.cancelled().await; sleep(CLOSE_GRACE).await } => {}
     }
 }
 
@@ -107,7 +117,7 @@ fn parse_response(poller: &str, response: &[u8]) -> std::result::Result<SocketAd
         Ok(Err(why)) => Some(Err(Failure::new(SiteUnavailable, why))),
         Err(_) => None,
     };
-    outcome.unwrap_or_else(|| Err(Failure::new(SiteUnavailable, "its response is malformed"))).map_err(
+    outcome.unwrap_or_else(|| Err(Failure::new(SiteUnavailable, "its response is invalid"))).map_err(
         |failure| {
             let is_plausible =
                 matches!(failure.kind, Forbidden | NameNotFound | Refused | Timeout | Unreachable);
@@ -116,7 +126,7 @@ fn parse_response(poller: &str, response: &[u8]) -> std::result::Result<SocketAd
             );
             Failure::new(
                 if is_plausible { failure.kind } else { SiteUnavailable },
-                format!("poller {poller}: {why}"),
+                format!("the poller {poller} reports: {why}"),
             )
         },
     )
