@@ -339,13 +339,14 @@ fn check_service_users(snapshot: &SystemSnapshot) -> Option<String> {
     if unit_by_user.is_empty() {
         return Some("cannot read any unit".to_owned());
     }
-    // Also check the actual listeners, not only the unit files.
+    // Also check the actual listeners, not only the unit files. A poller takes the Tentacle server's place.
+    let poller = lookup_id(&snapshot.users, "elpis-poller");
     snapshot.tcp.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (local, state, uid) = (fields.get(1)?, fields.get(3)?, fields.get(7)?.parse::<u32>().ok()?);
         let port = u16::from_str_radix(local.rsplit(':').next()?, 16).ok()?;
         let expected_uid = *expected.get(&port).filter(|_| *state == TCP_LISTEN)?;
-        (uid != expected_uid)
+        (uid != expected_uid && (port, Some(uid)) != (crate::view::TENTACLE_PORT, poller))
             .then(|| format!("the listener on port {port} runs as user {uid}, expected {expected_uid}"))
     })
 }

@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 mod cloud_init;
+mod poller;
 mod servers;
 mod ssh;
 pub use cloud_init::{MAX_SEED_BYTES, Seed};
+pub use poller::PollerConfig;
 pub use servers::{LogServer, TimeServer, chrony_sources};
 pub use ssh::{SshKey, authorized_keys};
 
@@ -52,6 +54,8 @@ pub struct BootConfig {
     /// `elpis.database=external`: instead of forming a cluster with its own database (`built-in`), the node waits for
     /// `elpis cluster init --database-url`.
     pub has_external_database: bool,
+    /// `elpis.poller=HOST:PORT` and its other settings: the machine is a site's poller, and no node.
+    pub poller: Option<PollerConfig>,
     /// `elpis.install=vda`, `elpis.install=vda,erase` or `elpis.install=auto`: the disk to install on. The
     /// machine powers off afterwards. Adding `elpis.encrypt=tpm` encrypts the state on the disk.
     /// `elpis.encrypt=passphrase` needs interactive input, so the screen explains how to enter the
@@ -69,7 +73,7 @@ pub struct JoinTarget {
 }
 
 const KNOWN_OPTIONS: &str = "name, port, bond, vlan, address, gateway, dns, search, routes, timezone, plain, ntp, \
-    logs, updates, ssh, join, words, roles, database, install, encrypt";
+    logs, updates, ssh, join, words, roles, database, poller, token, proxy, allow, install, encrypt";
 /// Maximum size of a user-supplied configuration file, in bytes.
 pub const MAX_FILE_BYTES: usize = 16 << 10;
 /// Options that the initrd and the kernel consume, and that are ignored here.
@@ -158,7 +162,7 @@ impl BootConfig {
     #[must_use]
     pub fn from_options(options: &[RawOption]) -> (BootConfig, Vec<String>) {
         let (mut config, mut errors) = (BootConfig::default(), Vec::new());
-        let (mut address, mut code) = (None, None);
+        let (mut address, mut code, mut poller) = (None, None, PollerConfig::default());
         let (mut encrypt, mut invalid_encrypt) = (None, false);
         for RawOption { location, key, value } in options {
             let value = value.as_str();
@@ -194,6 +198,9 @@ impl BootConfig {
                         "ssh" => format!("{key}: {why}"),
                         _ => format!("{key}={value}: {why}; ignored"),
                     }));
+                }
+                _ if poller::KEYS.contains(&name) => {
+                    errors.extend(poller.set(name, value).err().map(|why| format!("{key}: {why}; ignored")));
                 }
                 "elpis.roles" => match value.parse::<RoleSelection>() {
                     Ok(selection) => config.roles = Some(selection).filter(|selection| !selection.is_all()),
@@ -247,6 +254,17 @@ impl BootConfig {
                 errors.push("elpis.words without elpis.join: both are required to join a cluster".to_owned());
             }
             (None, None) => {}
+        }
+        let missing;
+        (config.poller, missing) = poller.finish();
+        errors.extend(missing.map(str::to_owned));
+        if config.poller.is_some()
+            && (config.join.is_some() || config.roles.is_some() || config.has_external_database)
+        {
+            errors.push(
+                "elpis.join, elpis.roles and elpis.database are ignored, because a poller is no node"
+                    .to_owned(),
+            );
         }
         (config, errors)
     }
@@ -321,6 +339,7 @@ impl BootConfig {
         lines.extend(values.map(|(key, value)| format!("elpis.{key}={value}")));
         lines.extend(self.roles.as_ref().map(|roles| format!("elpis.roles={roles}")));
         lines.extend(self.has_external_database.then(|| "elpis.database=external".to_owned()));
+        lines.extend(self.poller.iter().flat_map(PollerConfig::to_options));
         if let Some(join) = &self.join {
             lines.push(format!("elpis.join={}", join.address));
             lines.push(format!("elpis.words={}", join.code.replace(' ', "-")));

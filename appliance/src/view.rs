@@ -40,6 +40,8 @@ pub struct MachineInfo {
     pub has_external_database: bool,
     /// Whether the settings make this machine a witness.
     pub is_witness: bool,
+    /// Set if the machine is a poller.
+    pub poller: Option<PollerLink>,
     /// A unit that failed before the machine had an IP address.
     pub failed_unit: Option<String>,
     /// Summary of the last audit, if all checks passed.
@@ -59,6 +61,16 @@ pub struct MachineInfo {
     pub problems: Vec<String>,
 }
 
+/// The state of a poller's connection to its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PollerLink {
+    Starting,
+    /// It is connected to the console at this address.
+    Up(String),
+    /// It is not connected, for this reason.
+    Down(String),
+}
+
 impl MachineInfo {
     /// Returns what a locked screen may show.
     pub(crate) fn without_secrets(&self) -> MachineInfo {
@@ -67,7 +79,7 @@ impl MachineInfo {
 }
 
 /// Standard Tentacle port, on which agent reports arrive.
-const TENTACLE_PORT: u16 = 41_121;
+pub(crate) const TENTACLE_PORT: u16 = 41_121;
 /// Number of startup steps.
 const STARTUP_STEPS: u32 = 6;
 
@@ -91,6 +103,14 @@ pub fn headline(info: &MachineInfo, status: Option<&Status>) -> (Health, String)
     }
     if info.address.is_none() {
         return step(1, "IP address (is the network cable connected?)");
+    }
+    match &info.poller {
+        Some(PollerLink::Starting) => return (Health::Starting, "Starting the poller".to_owned()),
+        Some(PollerLink::Up(server)) => return (Health::Healthy, format!("Poller, connected to {server}")),
+        Some(PollerLink::Down(_)) => {
+            return (Health::Failed, "Poller, not connected to its cluster".to_owned());
+        }
+        None => {}
     }
     let Some(status) = status else { return step(2, "node daemon") };
     match status.state.as_str() {
@@ -189,7 +209,13 @@ pub fn detail_lines(info: &MachineInfo, status: Option<&Status>) -> Vec<(&'stati
     let mut detail_lines = Vec::new();
     let is_witness = status.and_then(local_node).map_or(info.is_witness, |node| node.witness);
     if let Some(address) = &info.address {
-        if is_witness {
+        if let Some(link) = &info.poller {
+            detail_lines
+                .push(("Poller", format!("{address}; runs the checks of a site, and receives its traps")));
+            if let PollerLink::Down(why) = link {
+                detail_lines.push(("Problem", why.replace(char::is_control, " ")));
+            }
+        } else if is_witness {
             detail_lines.push(("Witness", format!("{address}; only votes, and stores no monitoring data")));
         } else {
             let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };

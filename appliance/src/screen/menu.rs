@@ -8,6 +8,7 @@ use crate::settings::{SETTINGS, Section};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Situation {
     pub stage: Stage,
+    pub is_poller: bool,
     pub is_disk_locked: bool,
     pub has_recovery_key: bool,
     /// Whether a network change is being tested, and may still revert.
@@ -50,7 +51,7 @@ pub(super) struct Menu {
 impl Menu {
     pub(super) fn main(situation: Situation, lock: &Lock) -> Menu {
         use Task::Shortcut;
-        let stage = situation.stage;
+        let (stage, is_node) = (situation.stage, !situation.is_poller);
         let is_installed = matches!(stage, Stage::New | Stage::InUse);
         let entries = [
             (situation.is_disk_locked, Shortcut('o'), "Unlock the disk"),
@@ -62,17 +63,17 @@ impl Menu {
             (situation.has_network_trial, Task::RevertNetwork, "Revert the network change"),
             (lock.hash().is_some(), Task::Lock, "Lock the screen"),
             (situation.has_recovery_key, Shortcut('k'), "Show the disk's recovery key"),
-            (true, Shortcut('a'), "Add a node"),
-            (true, Shortcut('t'), "Add a witness"),
-            (true, Shortcut('j'), "Join a cluster"),
+            (is_node, Shortcut('a'), "Add a node"),
+            (is_node, Shortcut('t'), "Add a witness"),
+            (is_node, Shortcut('j'), "Join a cluster"),
             (true, Shortcut('l'), "Show errors and warnings"),
-            (true, Shortcut('d'), "Drain or undrain this node"),
+            (is_node, Shortcut('d'), "Drain or undrain this node"),
             (stage != Stage::AwaitingRestart, Shortcut('r'), "Restart"),
             (true, Shortcut('p'), "Power off"),
             (is_installed, Shortcut('u'), "Update from the inserted medium"),
             (is_installed, Shortcut('v'), "Roll back the last update"),
-            (true, Shortcut('w'), "Reset the password of admin"),
-            (true, Shortcut('g'), "Continue without lost nodes"),
+            (is_node, Shortcut('w'), "Reset the password of admin"),
+            (is_node, Shortcut('g'), "Continue without lost nodes"),
             (true, Shortcut('b'), "Emergency shell"),
             (true, Shortcut('f'), "Factory reset"),
         ];

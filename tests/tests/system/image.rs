@@ -156,7 +156,7 @@ fn every_service_has_a_watchdog() {
                 .iter()
                 .any(|next| text.contains(&format!("\nExecStart=/usr/bin/elpis {command}{next}")))
         };
-        if !["node", "log-forwarder", "trap-server", "remote-gateway"]
+        if !["node", "log-forwarder", "trap-server", "remote-gateway", "poller"]
             .into_iter()
             .chain(Role::ALL.map(Role::as_str))
             .any(|one| starts(&one))
@@ -172,7 +172,7 @@ fn every_service_has_a_watchdog() {
         );
         checked += 1;
     }
-    assert_eq!(checked, 4 + Role::ALL.len());
+    assert_eq!(checked, 5 + Role::ALL.len());
 }
 
 /// Manually maintained lists must include every service in the role table: the image's enabled units, the
@@ -210,6 +210,16 @@ fn handover_precedes_the_stop_of_every_service() {
             setting_values(&handover, "After=").contains(&format!("elpis-{name}.service").as_str()),
             "{name}"
         );
+    }
+}
+
+/// Setup decides between the node's services and the poller, so each must wait for it, also if it is started alone.
+#[test]
+fn no_service_of_a_node_runs_on_a_poller() {
+    for name in Role::ALL.map(Role::as_str).into_iter().chain(["node", "trap-server", "form", "handover"]) {
+        let unit = read(&format!("systemd/elpis-{name}.service"));
+        assert_eq!(setting_values(&unit, "ConditionPathExists="), ["!/run/elpis-setup/poller"], "{name}");
+        assert!(setting_values(&unit, "After=").contains(&"elpis-setup.service"), "{name}");
     }
 }
 
@@ -297,6 +307,16 @@ fn each_service_has_its_own_user_and_files() {
             assert_eq!(setting_values(&text, "CapabilityBoundingSet="), ["CAP_NET_BIND_SERVICE"]);
             assert!(!text.contains("SupplementaryGroups=") && !text.contains("ReadWritePaths="));
             assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
+            continue;
+        }
+        // The poller sees only its own directory.
+        if command == "poller" {
+            assert_eq!(
+                (user(&text), setting_values(&text, "StateDirectory=")),
+                (Some("elpis-poller"), vec!["elpis/poller"])
+            );
+            assert!(text.contains("\nTemporaryFileSystem=/var/lib/elpis:ro\n"));
+            assert!(!text.contains("\nBind") && !text.contains("ReadWritePaths="));
             continue;
         }
         // The command runner sees only the installed and the uploaded commands.

@@ -101,7 +101,8 @@ fn parse_config(name: &str, bytes: &[u8], stored: Option<&BootConfig>) -> (BootC
     let is_appliance_only = |key: &String| !["address", "dns", "plain"].contains(&key.as_str());
     let given = config.values().into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, _)| key);
     let install = config.install.as_ref().map(|_| "install".to_owned());
-    let refused: Vec<String> = given.filter(is_appliance_only).chain(install).collect();
+    let poller = config.poller.take().map(|_| "poller".to_owned());
+    let refused: Vec<String> = given.filter(is_appliance_only).chain(install).chain(poller).collect();
     if !refused.is_empty() {
         errors.push(format!(
             "{name}: these settings are for the appliance only, so configure them on the host: {}",

@@ -55,6 +55,8 @@ fn units() -> Vec<String> {
         .chain(services)
         .chain(["node"])
         .map(|name| format!("elpis-{name}"))
+        // On a Debian host, a unit of this name belongs to another package.
+        .chain((!Path::new(DEBIAN_PACKAGE_MARKER).exists()).then(|| super::poller::UNIT.to_owned()))
         .collect()
 }
 

@@ -13,6 +13,7 @@ mod join;
 mod login;
 mod machine;
 mod permissions;
+mod poller;
 mod rollback;
 mod screen;
 mod screen_lock;
@@ -249,7 +250,9 @@ async fn check_health() -> Result<()> {
     if matches!(health, Health::Failed | Health::Starting) {
         bail!("{text}");
     }
-    if !status.as_ref().and_then(elpis_appliance::view::local_node).is_some_and(|local| local.witness) {
+    let is_witness =
+        status.as_ref().and_then(elpis_appliance::view::local_node).is_some_and(|local| local.witness);
+    if !is_witness && info.poller.is_none() {
         node.call_api(Method::GET, "/api/v1/agents", None).await.context("cannot query the console")?;
     }
     println!("{text}");
@@ -275,6 +278,7 @@ fn local_info() -> MachineInfo {
         name,
         has_external_database: config.has_external_database && config.join.is_none(),
         is_witness: config.is_witness(),
+        poller: poller::link(),
         // Only query systemd if startup is slow.
         failed_unit: if address.is_none() && elpis_node_api::boottime_ms() > SLOW_STARTUP_MS {
             util::failed_unit()
@@ -302,6 +306,7 @@ fn local_info() -> MachineInfo {
             .chain(usb_config::config_errors())
             .chain(setup::network_problem(&config.network))
             .chain(settings::state().map(|trial| trial.to_string()))
+            .chain(poller::problem(&config))
             .chain(join::last_error())
             .chain(update::fallback_message())
             .chain(grow_disk::last_error())

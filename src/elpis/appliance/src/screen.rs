@@ -83,6 +83,7 @@ impl Snapshot {
         let status = fetch_status(node).await;
         let situation = Situation {
             stage: guide::stage(&info, status.as_ref()),
+            is_poller: info.poller.is_some(),
             is_disk_locked: info.locked.is_some(),
             has_recovery_key: info.recovery_unseen,
             has_network_trial: matches!(settings::state(), Some(Trial::Pending { .. })),

@@ -47,7 +47,9 @@ pub(super) async fn run() -> Result<()> {
         elpis_client::output::print_error(&format!("elpis: alert commands are unavailable: {error:#}"));
     }
     let (network, address) = network::connect(previous_address).await?;
-    write_environment(&identity.name, address, network.static_address().is_none(), &load_boot_config()?.0)?;
+    let config = load_boot_config()?.0;
+    super::poller::configure(&config)?;
+    write_environment(&identity.name, address, network.static_address().is_none(), &config)?;
     write_shared(Path::new(ACTIVE_NETWORK_FILE), network.to_options().as_bytes())?;
     // A trial must leave nothing behind that its revert would then prefer.
     if settings::trial_network().is_none() {

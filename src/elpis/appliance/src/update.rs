@@ -3,7 +3,7 @@
 use super::image::{self, Image};
 use super::install::{BOOT_INFO_DIR, is_busy, is_installed};
 use super::util::{ProgressReporter, TempMount, tracked_operation};
-use super::{POLL_INTERVAL, check_health, join, unlock};
+use super::{POLL_INTERVAL, check_health, join, poller, unlock};
 use anyhow::{Context, Result, ensure};
 use elpis_appliance::disk::{grub_env_block, partition_device};
 use elpis_appliance::encryption::UnlockMethod;
@@ -143,7 +143,9 @@ pub(super) async fn boot_check() -> Result<()> {
         trial
     };
     let mut started = Instant::now();
-    while let Err(error) = check_health().await {
+    while let Err(error) =
+        check_health().await.and_then(|()| if trial { poller::check_stable() } else { Ok(()) })
+    {
         // Time spent waiting for a user to enter the passphrase does not count against the version.
         if unlock::locked().is_some_and(|locked| locked.method == UnlockMethod::Passphrase) {
             started = Instant::now();

@@ -73,6 +73,11 @@ pub(super) fn read() -> Result<()> {
     cloud_init::read(&output)
 }
 
+/// Returns whether the machine is a node or an enrolled poller, and so has secrets that a drive must give no access to.
+fn is_in_use() -> bool {
+    Path::new(NODE_FILE).exists() || super::poller::is_enrolled()
+}
+
 /// Returns the USB drives that the kernel has detected, whether or not their disks have appeared yet.
 fn usb_drives() -> Vec<PathBuf> {
     let drivers = DRIVERS.iter().filter_map(|driver| fs::read_dir(driver).ok());
@@ -154,7 +159,7 @@ fn apply_ssh_keys() -> Result<Option<String>> {
     if keys.is_empty() || ssh::has_exactly_keys(&keys) {
         return Ok(None);
     }
-    if from_usb && Path::new(NODE_FILE).exists() {
+    if from_usb && is_in_use() {
         let why = "this machine is already a node: run `elpis appliance ssh` on it to change the SSH keys";
         return Ok(Some(format!("{FILE_NAME}: {why}")));
     }
@@ -167,7 +172,7 @@ fn persist_options() -> Result<Vec<String>> {
     let (options, mut errors) = usb_options();
     if !options.is_empty() {
         let stored = super::read_if_exists(BOOT_CONFIG_FILE)?.unwrap_or_default();
-        let (config, merge_errors) = merge(&stored, options, Path::new(NODE_FILE).exists());
+        let (config, merge_errors) = merge(&stored, options, is_in_use());
         errors.extend(merge_errors);
         join::write_shared(Path::new(BOOT_CONFIG_FILE), config.to_options().as_bytes())?;
     }
@@ -190,14 +195,18 @@ fn merge(stored: &str, options: Vec<RawOption>, is_existing_node: bool) -> (Boot
         let (stored, _) = BootConfig::parse(stored);
         // The drive used for the installation may still be inserted, so only different values are an error.
         let changes_network = from_usb.network != Network::default() && from_usb.network != stored.network;
-        if changes_network || (from_usb.join.is_some() && from_usb.join != stored.join) {
+        let changes_role = (from_usb.join.is_some() && from_usb.join != stored.join)
+            || (from_usb.poller.is_some() && stored.poller.is_none());
+        if changes_network || changes_role {
             errors.push(format!(
                 "{FILE_NAME}: this machine is already a node: only ntp, logs, updates, timezone and plain \
                  were applied"
             ));
         }
-        let BootConfig { ntp, logs, updates, plain, timezone, .. } = new;
-        new = BootConfig { ntp, logs, updates, plain, timezone, ..stored };
+        let BootConfig { ntp, logs, updates, plain, timezone, poller, .. } = new;
+        // An enrolled poller trusts only its own cluster, at whatever address.
+        let poller = poller.filter(|_| stored.poller.is_some());
+        new = BootConfig { ntp, logs, updates, plain, timezone, poller, ..stored };
     } else if from_usb.install.is_some_and(|target| target.erase) {
         errors.push(
             "elpis.install: a disk that is not empty can only be erased from the status screen".to_owned(),

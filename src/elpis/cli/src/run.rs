@@ -276,6 +276,8 @@ pub(crate) fn poller(options: PollerOptions) -> ExitCode {
         trap_listen: options.trap_listen,
         tentacle_listen: options.tentacle_listen,
         tentacle_password_file: options.tentacle_password_file,
+        tentacle_networks: options.tentacle_from,
+        status_file: options.status_file,
         allows_remote_sessions: options.remote_sessions,
     };
     serve(async move |stop| Ok(elpis_poller::run(config, stop).await?))

@@ -9,6 +9,7 @@ use crate::identity::Identity;
 use crate::link::{self, Event};
 use crate::reports::{self, Reports};
 use crate::requests::Requests;
+use crate::status::StatusFile;
 use crate::traps::Traps;
 use crate::{Config, PollerError};
 use elpis_monitor::check::CHECK_TYPES;
@@ -115,12 +116,18 @@ pub(crate) async fn run(
     config: &Config,
     directory: &Directory,
     identity: Identity,
+    status: &StatusFile,
     stop: &CancellationToken,
 ) -> Result<(), PollerError> {
     let (events_tx, mut events) = mpsc::channel(4);
     let mut engine = Engine::open(config, directory, identity)?;
     let (mut reports, mut link) = (Reports::listen(config).await?, JoinSet::new());
-    link.spawn(link::maintain(engine.identity.dialer(config)?, engine.cluster.subscribe(), events_tx));
+    link.spawn(link::maintain(
+        engine.identity.dialer(config)?,
+        engine.cluster.subscribe(),
+        events_tx,
+        status.clone(),
+    ));
     loop {
         let until = engine.next_wakeup();
         tokio::select! {

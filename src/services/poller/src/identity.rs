@@ -2,6 +2,7 @@
 
 use crate::dial::{DialError, Dialer};
 use crate::directory::{Directory, IDENTITY};
+use crate::status::StatusFile;
 use crate::{Config, PollerError};
 use elpis_agent_protocol::SigningKey;
 use elpis_source_api::poller::{ClusterAccess, EnrollRequest, Enrollment, Token};
@@ -51,7 +52,11 @@ fn read_token(path: PathBuf) -> Result<Token, PollerError> {
 }
 
 /// Returns the identity in the directory. If it has none, enrolls, and retries while the cluster cannot be reached.
-pub(crate) async fn load_or_enroll(config: &Config, directory: &Directory) -> Result<Identity, PollerError> {
+pub(crate) async fn load_or_enroll(
+    config: &Config,
+    directory: &Directory,
+    status: &StatusFile,
+) -> Result<Identity, PollerError> {
     let stored: Option<Identity> = directory.read_json(IDENTITY)?;
     let mut identity = stored.map_or_else(Identity::generate, Ok)?;
     if let Some(Enrollment { site, name }) = &identity.enrollment {
@@ -70,6 +75,7 @@ pub(crate) async fn load_or_enroll(config: &Config, directory: &Directory) -> Re
             Err(DialError::Failed(why)) => {
                 if why != last_error {
                     tracing::warn!(why, "cannot enroll; retrying");
+                    status.write(Err(&why));
                 }
                 last_error = why;
                 tokio::time::sleep(RETRY_DELAY).await;

@@ -22,10 +22,12 @@ mod identity;
 mod link;
 mod reports;
 mod requests;
+mod status;
 mod traps;
 
 use directory::Directory;
-use std::net::SocketAddr;
+use status::StatusFile;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use tokio_util::sync::CancellationToken;
@@ -51,6 +53,10 @@ pub struct Config {
     pub tentacle_listen: Option<SocketAddr>,
     /// The file with the password that those agents must send, if any.
     pub tentacle_password_file: Option<PathBuf>,
+    /// The networks from which it accepts reports; empty = any.
+    pub tentacle_networks: Vec<(IpAddr, u8)>,
+    /// The file to which it writes whether it is connected, if any.
+    pub status_file: Option<PathBuf>,
     /// Whether the cluster's remote sessions may pass through it.
     pub allows_remote_sessions: bool,
 }
@@ -105,15 +111,28 @@ pub fn run(
     stop: CancellationToken,
 ) -> Pin<Box<dyn Future<Output = Result<(), PollerError>> + Send>> {
     Box::pin(async move {
-        let directory = Directory::open(&config.data)?;
-        let enrolled =
-            stop.run_until_cancelled(Box::pin(identity::load_or_enroll(&config, &directory))).await;
-        let Some(identity) = enrolled.transpose()? else { return Ok(()) };
-        let result = Box::pin(engine::run(&config, &directory, identity, &stop)).await;
-        if let Err(PollerError::Refused(_)) = &result {
-            // The checks contain the site's credentials.
-            directory.erase()?;
-        }
+        let status = StatusFile(config.status_file.clone());
+        status.write(Err("it has just started"));
+        let result = Box::pin(enroll_and_run(&config, &status, &stop)).await;
+        status
+            .write(Err(&result.as_ref().map_or_else(ToString::to_string, |()| "it has stopped".to_owned())));
         result
     })
+}
+
+async fn enroll_and_run(
+    config: &Config,
+    status: &StatusFile,
+    stop: &CancellationToken,
+) -> Result<(), PollerError> {
+    let directory = Directory::open(&config.data)?;
+    let enrolled =
+        stop.run_until_cancelled(Box::pin(identity::load_or_enroll(config, &directory, status))).await;
+    let Some(identity) = enrolled.transpose()? else { return Ok(()) };
+    let result = Box::pin(engine::run(config, &directory, identity, status, stop)).await;
+    if let Err(PollerError::Refused(_)) = &result {
+        // The checks contain the site's credentials.
+        directory.erase()?;
+    }
+    result
 }

@@ -1,6 +1,7 @@
 //! Keeps the connection to the cluster open.
 
 use crate::dial::{DialError, Dialer};
+use crate::status::StatusFile;
 use elpis_source_api::poller::{ClusterAccess, MAX_SILENCE, ToPoller};
 use elpis_source_api::{FrameReader, WireError};
 use std::time::Duration;
@@ -28,6 +29,7 @@ pub(crate) async fn maintain(
     mut dialer: Dialer,
     cluster: watch::Receiver<ClusterAccess>,
     events: mpsc::Sender<Event>,
+    status: StatusFile,
 ) -> Result<(), mpsc::error::SendError<Event>> {
     let mut last_error = String::new();
     loop {
@@ -40,6 +42,7 @@ pub(crate) async fn maintain(
                         why,
                         "cannot reach the cluster; checks continue, and their results are buffered"
                     );
+                    status.write(Err(&why));
                 }
                 last_error = why;
             }
@@ -47,8 +50,11 @@ pub(crate) async fn maintain(
                 tracing::info!(server, "connected to the cluster");
                 let (outgoing, frames) = mpsc::channel(OUTGOING_CAPACITY);
                 events.send(Event::Connected(outgoing)).await?;
-                let why = converse(stream, frames, &events).await.unwrap_or_else(|error| error.to_string());
+                let why = converse(stream, frames, &events, || status.write(Ok(&server)))
+                    .await
+                    .unwrap_or_else(|error| error.to_string());
                 tracing::warn!(server, why, "lost the connection to the cluster");
+                status.write(Err(&format!("{server}: {why}")));
                 events.send(Event::Disconnected).await?;
                 dialer.avoid(server);
                 last_error.clear();
@@ -58,19 +64,25 @@ pub(crate) async fn maintain(
     }
 }
 
-/// Returns the reason why the connection has ended.
+/// Returns the reason why the connection has ended. Calls `on_accepted` once the node serves this poller.
 async fn converse(
     stream: impl AsyncRead + AsyncWrite,
     mut frames: mpsc::Receiver<Vec<u8>>,
     events: &mpsc::Sender<Event>,
+    on_accepted: impl FnOnce(),
 ) -> Result<String, WireError> {
     let (reader, mut writer) = tokio::io::split(stream);
     let receive = async {
+        let mut on_accepted = Some(on_accepted);
         let mut messages = FrameReader::new(reader).with_max_silence(MAX_SILENCE);
         while let Some(message) = messages.next().await? {
             match message {
                 ToPoller::Closing(why) => return Ok(why),
                 message => {
+                    // The node sends this only after it has passed its own checks.
+                    if let Some(notify) = on_accepted.take_if(|_| matches!(message, ToPoller::Cluster(_))) {
+                        notify();
+                    }
                     if events.send(Event::Message(message)).await.is_err() {
                         break;
                     }

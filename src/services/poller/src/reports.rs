@@ -41,7 +41,7 @@ impl Reports {
                 max_connections: MAX_CONNECTIONS,
                 password: config.tentacle_password_file.as_deref().map(read_password).transpose()?,
                 tls: None,
-                allowed_networks: Vec::new(),
+                allowed_networks: config.tentacle_networks.clone(),
                 cluster_networks: Vec::new(),
                 audit_log: AuditDestination::Stdout,
             };

@@ -1,4 +1,5 @@
-//! Installs a poller on a clean Debian machine with the command from an appliance's console, and runs its container image.
+//! Installs a poller on a clean Debian machine with the command from an appliance's console, and runs its container image
+//! and the appliance as pollers.
 
 use crate::support::api::Api;
 use crate::support::command::run;
@@ -19,8 +20,8 @@ const PLUGIN: &str =
     "#!/bin/sh\n[ $(id -u) -ge 61184 ] && echo OK && ! ls /var/lib/elpis-poller && ! ls /etc/elpis-poller\n";
 
 #[test]
-#[ignore = "2 minutes: make test-containers"]
-fn the_package_and_the_image_run_checks_until_they_are_revoked() {
+#[ignore = "3 minutes: make test-containers"]
+fn the_package_the_image_and_the_appliance_run_checks_until_they_are_revoked() {
     let (base, debian) = (base_archive(), debian_archive("bookworm"));
     in_sandbox(|| {
         let (lan, root) = (Lan::new(), build_root(&base));
@@ -33,6 +34,7 @@ fn the_package_and_the_image_run_checks_until_they_are_revoked() {
         let api = Api::first_sign_in(&appliance, &appliance);
         check_package(&machine, &api);
         check_image(&image, &appliance, &api);
+        check_appliance(&root, &lan, &appliance, &api);
     });
 }
 
@@ -86,6 +88,43 @@ fn check_package(machine: &Container, api: &Api) {
         machine.run("find / /run -xdev -name '*elpis*' ! -path '/run/systemd/*'; pgrep -l elpis; true"),
         ""
     );
+}
+
+fn check_appliance(root: &Path, lan: &Lan, node: &Container, api: &Api) {
+    let token = add_site(api, "plant")["token"].as_str().unwrap().to_owned();
+    let settings =
+        format!("elpis.poller=10.9.0.1 elpis.token={token} elpis.allow=plugins elpis.plain=10.9.0.0/24");
+    let poller = Container::appliance(root, lan.port(3), &settings);
+    poller.wait_for_text("Poller, connected to 10.9.0.1:443", BOOT_TIMEOUT);
+    poller.wait_until("the poller pings", TIMEOUT, || api.has_value("plant", "1"));
+    assert_eq!(poller.run("elpis appliance health").trim(), "Poller, connected to 10.9.0.1:443");
+    poller.run("! test -e /var/lib/elpis/node.json && test -e /var/lib/elpis/poller/state.json");
+    assert_eq!(poller.run("systemctl list-units --failed --plain --no-legend 'elpis-*'"), "");
+
+    let module = "<module><name>forwarded</name><type>generic_data</type><data>7</data></module>";
+    poller.run(&format!(
+        "echo \"<agent_data agent_name='web'>{module}</agent_data>\" >/tmp/web.1.data && \
+         ! elpis tentacle-client send --server 127.0.0.1:41121 /tmp/web.1.data && \
+         elpis tentacle-client send --server 10.9.0.3:41121 /tmp/web.1.data"
+    ));
+    node.wait_until("the report is held", TIMEOUT, || node.try_run("elpis agent approve web@plant").0);
+    poller.wait_until("the report arrives", TIMEOUT, || api.has_value("forwarded", "7"));
+    let audit = poller.try_run("elpis appliance audit").1;
+    assert!(audit.contains("has its own user") && !audit.contains("the listener on port"), "{audit}");
+    let plugin = json!({ "check": "plugin check_tcp -H 10.9.0.1 -p 443", "agent": "tcp", "site": "plant" });
+    let test: Value = serde_json::from_str(&api.post_once("/api/v1/checks/test", &plugin)).unwrap();
+    assert_eq!((&test["status"], &test["node"]), (&json!("normal"), &json!("node-3@plant")), "{test}");
+
+    poller.run("systemctl kill --signal KILL elpis-poller");
+    poller.wait_until("the crash shows", TIMEOUT, || {
+        poller.try_run("elpis appliance health").1.contains("Starting the poller")
+    });
+    poller.wait_until("it has restarted", TIMEOUT, || poller.try_run("elpis appliance health").0);
+    api.post("/api/v1/sites/plant/pollers/node-3/revoke", &json!({}));
+    poller.wait_for_text("the cluster has refused this poller", TIMEOUT);
+    assert!(!poller.try_run("elpis appliance health").0);
+    poller.run("! test -e /var/lib/elpis/poller/checks && elpis appliance factory-reset --confirm node-3");
+    poller.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
 }
 
 fn build_image(base: &Path) -> PathBuf {

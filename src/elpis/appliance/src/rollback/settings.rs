@@ -9,6 +9,7 @@ pub(super) fn check(version: &str) -> Result<()> {
     if is_newer(version, "0.4.0") {
         return Ok(());
     }
+    ensure!(crate::poller::link().is_none(), "version {version} cannot run as a poller");
     let config = load_boot_config()?.0;
     ensure!(
         !config.network.keeps_lease(),

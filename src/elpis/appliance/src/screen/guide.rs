@@ -39,7 +39,7 @@ pub(super) fn stage(info: &MachineInfo, status: Option<&Status>) -> Stage {
 fn is_unused(info: &MachineInfo, status: Option<&Status>) -> bool {
     match status {
         Some(status) => status.state == "no-cluster" || (status.nodes.len() == 1 && info.password.is_some()),
-        None => info.name.is_some() && !Path::new(NODE_FILE).exists(),
+        None => info.name.is_some() && info.poller.is_none() && !Path::new(NODE_FILE).exists(),
     }
 }
 
@@ -61,6 +61,10 @@ pub(super) fn inspect_machine() -> Result<Machine> {
 /// Checks that the plan still applies. The guide may have been open for days.
 pub(super) async fn check(node: &ClusterClient, plan: &Plan) -> Result<()> {
     ensure!(!install::is_busy(), "a disk operation is already in progress");
+    ensure!(
+        plan.join.is_none() || local_info().poller.is_none(),
+        "nothing was changed: this machine is a poller, so it cannot join a cluster"
+    );
     let status = fetch_status(node).await;
     ensure!(
         status.as_ref().is_none_or(|status| status.nodes.len() <= 1),

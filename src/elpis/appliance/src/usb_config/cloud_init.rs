@@ -1,7 +1,7 @@
 //! Boot configuration from cloud-init's NoCloud volume. A hypervisor leaves it attached, so it applies only until the machine
 //! is a node, and never reverts a later change.
 
-use super::{NODE_FILE, read_fat_file};
+use super::{is_in_use, read_fat_file};
 use anyhow::{Context, Result};
 use elpis_appliance::boot_config::{MAX_SEED_BYTES, RawOption, Seed};
 use elpis_appliance::iso9660::find_by_any_name;
@@ -64,7 +64,7 @@ fn read_file(mut disk: File, format: Format, name: &str) -> Result<Option<Vec<u8
 
 /// Returns the options from the volume, and the problems with its files.
 pub(super) fn options() -> (Vec<RawOption>, Vec<String>) {
-    if Path::new(NODE_FILE).exists() {
+    if is_in_use() {
         return Default::default();
     }
     let seed = fs::read(SEED_FILE).and_then(|json| Ok(serde_json::from_slice::<Seed>(&json)?));
@@ -76,7 +76,7 @@ pub(super) fn options() -> (Vec<RawOption>, Vec<String>) {
 }
 
 pub(super) fn log_if_unused() {
-    if Path::new(NODE_FILE).exists() && Path::new(SEED_FILE).exists() {
+    if is_in_use() && Path::new(SEED_FILE).exists() {
         println!("ignoring the cloud-init volume, because this machine is already a node");
     }
 }

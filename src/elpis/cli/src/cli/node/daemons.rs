@@ -206,6 +206,12 @@ pub(crate) struct PollerOptions {
     /// File with the password that those agents must send
     #[arg(long, value_name = "FILE", requires = "tentacle_listen")]
     pub(crate) tentacle_password_file: Option<PathBuf>,
+    /// Accept reports only from these networks
+    #[arg(long, value_name = "IP/BITS", value_delimiter = ',', value_parser = network, requires = "tentacle_listen")]
+    pub(crate) tentacle_from: Vec<(IpAddr, u8)>,
+    /// Keep this file current, as JSON: "Ok" with the node's address while the poller is connected, or else "Err" with the reason
+    #[arg(long, value_name = "FILE")]
+    pub(crate) status_file: Option<PathBuf>,
     /// Let the cluster's SSH, Telnet and VNC sessions reach the site's devices
     #[arg(long)]
     pub(crate) remote_sessions: bool,
