@@ -66,10 +66,12 @@ impl Requests {
             decode(payload).map_err(|_| refuse("the poller does not know this request; update it"))?;
         let is_tunnel = matches!(request, SiteRequest::Tunnel { .. });
         if is_tunnel && !self.allows_tunnels {
-            return Err(refuse("it does not allow remote sessions"));
+            return Err(refuse("the poller does not allow remote sessions"));
         }
         if is_tunnel && self.by_number.values().filter(|one| one.input.is_some()).count() >= MAX_TUNNELS {
-            return Err(refuse(&format!("it has reached its limit of {MAX_TUNNELS} remote sessions")));
+            return Err(refuse(&format!(
+                "the poller has reached its limit of {MAX_TUNNELS} remote sessions"
+            )));
         }
         let ((responses, mut unsent), (input, unread)) =
             (mpsc::channel(1), mpsc::channel(tunnel::QUEUE_CAPACITY));

@@ -25,7 +25,7 @@ fn a_session_passes_through_a_poller_that_allows_it() {
     };
     test(&port, "no poller of the site branch is connected");
     let closed = start("closed", &[]);
-    test(&port, "closed@branch reports: it does not allow remote sessions");
+    test(&port, "does not allow remote sessions; reported by the poller closed@branch");
     drop(closed);
     let _poller = start("open", &["--remote-sessions"]);
     test(&port, "is a loopback address");

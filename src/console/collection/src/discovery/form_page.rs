@@ -74,7 +74,7 @@ fn render(view: &View, stored: Option<&TaskSettings>, form: &FormState) -> Respo
         (fields(form, &settings, &["network"]))
         @if view.caller.may_in_all_groups(&credentials::ADD) { (form.field(COMMUNITY, tr("SNMP community")).hint(tr(COMMUNITY_HINT)).secret()) }
         (fields(form, &settings, &["name", "group"]))
-        @if stored.is_some() { (more) } @else { (advanced(tr("Ports, exclusions, schedule and automatic acceptance"), &more)) }
+        @if stored.is_some() { (more) } @else { (advanced(tr("Site, ports, exclusions, schedule and automatic acceptance"), &more)) }
     };
     let (title, button, action, back) = match stored.map(|settings| page_url(&settings.name)) {
         Some(url) => (tr("Edit discovery task"), tr("Save"), format!("{url}/edit"), url),

@@ -109,6 +109,10 @@ async fn open(
     Ok((responses, parse_response(&poller, &response)?))
 }
 
+fn describe_reporter(poller: &str) -> String {
+    format!("reported by the poller {poller}")
+}
+
 /// Returns the address to which a poller has connected. It can claim only those failures that connecting can have.
 fn parse_response(poller: &str, response: &[u8]) -> std::result::Result<SocketAddr, Failure> {
     use FailureKind::{Forbidden, NameNotFound, Refused, SiteUnavailable, Timeout, Unreachable};
@@ -117,7 +121,7 @@ fn parse_response(poller: &str, response: &[u8]) -> std::result::Result<SocketAd
         Ok(Err(why)) => Some(Err(Failure::new(SiteUnavailable, why))),
         Err(_) => None,
     };
-    outcome.unwrap_or_else(|| Err(Failure::new(SiteUnavailable, "its response is invalid"))).map_err(
+    outcome.unwrap_or_else(|| Err(Failure::new(SiteUnavailable, "the response is invalid"))).map_err(
         |failure| {
             let is_plausible =
                 matches!(failure.kind, Forbidden | NameNotFound | Refused | Timeout | Unreachable);
@@ -126,7 +130,7 @@ fn parse_response(poller: &str, response: &[u8]) -> std::result::Result<SocketAd
             );
             Failure::new(
                 if is_plausible { failure.kind } else { SiteUnavailable },
-                format!("the poller {poller} reports: {why}"),
+                format!("{why}; {}", describe_reporter(poller)),
             )
         },
     )
