@@ -1,7 +1,7 @@
 .PHONY: help setup setup-build setup-image build dev-build run clean-run demo check test cases iso iso-test iso-manifest deb agent poller-image \
   test-appliance test-boot test-iso test-faults test-identity test-mariadb test-mysql test-pandora test-agent test-other \
   test-build test-images test-containers same-image suites release-check release-status \
-  bench bench-agent bench-sites proof soak faults-db fuzz fuzz-api fuzz-sql sim mutants check-advisories
+  bench bench-agent proof soak faults-db fuzz fuzz-api fuzz-sql sim mutants check-advisories
 DIR ?= .elpis-dev
 # The agent's architecture: amd64, arm64, or windows for Windows on x86-64.
 ARCH = amd64
@@ -62,7 +62,6 @@ help:
 	@echo "make agent         build the static agent and its .deb, .rpm and .tar.gz in target/agent/dist (ARCH=arm64; ARCH=windows for a .zip)"
 	@echo "make test-agent    install and purge the agent's packages, and have x86-64, arm64 and Windows (Wine) report to a cluster (requires root)"
 	@echo "make bench-agent   measure the agent's memory, CPU and size beside zabbix-agent2 and prometheus-node-exporter (3 min)"
-	@echo "make bench-sites   cut a site's link for 10 minutes, and run 200 sites (17 min)"
 	@echo "make iso-manifest  download current Debian packages and pin them for releases in iso/manifest (requires root)"
 	@echo "make check-advisories  check an image's bill of materials against OSV or RustSec databases (DATABASE='path ...', SBOM=file)"
 	@echo "make fuzz          fuzz the parsers, coverage-guided, for a minute each (SECONDS_EACH=60; ONLY='mib trap' runs some)"
@@ -136,8 +135,6 @@ test-agent: dev-build
 	@$(MAKE) --no-print-directory agent ARCH=windows
 	iso/packages/agent/compile windows clippy -p elpis-agent -p elpis-agent-collector -p elpis-agent-system -- -D warnings
 	@for arch in amd64 arm64 windows; do scripts/resumable $$arch scripts/test-agent $$arch || exit; done
-bench-sites: setup
-	@scripts/slow-tests sites
 bench-agent: dev-build
 	@iso/packages/agent/compile amd64
 	@scripts/install-packages openssl:openssl

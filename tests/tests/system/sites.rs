@@ -4,7 +4,7 @@ mod behind_nat;
 mod faults;
 mod network;
 mod remote_sessions;
-mod targets;
+mod scale;
 
 use crate::support::dev::DevCluster;
 use crate::support::recorder::Recorder;

@@ -33,11 +33,13 @@ fn the_results_of_a_poller_that_returns_late_enter_the_history() {
     wait_for_runners(&dev, "branch", &["first", "second"]);
 }
 
+/// `ELPIS_OUTAGE_ROUNDS` prolongs the outage by so many rounds of 3 s.
 #[test]
 #[ignore = "takes two minutes: make test-faults"]
 fn a_replay_survives_the_loss_of_its_node() {
     let dev = DevCluster::up(&[]).with_all_nodes();
-    lose_and_replay(&dev, 1, || drop(dev.run(&["dev", "kill", "n2"])));
+    let rounds = std::env::var("ELPIS_OUTAGE_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
+    lose_and_replay(&dev, rounds, || drop(dev.run(&["dev", "kill", "n2"])));
 }
 
 #[test]

@@ -1,17 +1,10 @@
-//! A long outage, and many sites.
+//! Many sites on one node.
 
 use super::*;
 use serde_json::json;
 
 #[test]
-#[ignore = "takes 12 minutes: make bench-sites"]
-fn the_replay_of_ten_minutes_survives_the_loss_of_its_node() {
-    let dev = DevCluster::up(&[]).with_all_nodes();
-    lose_and_replay(&dev, 200, || drop(dev.run(&["dev", "kill", "n2"])));
-}
-
-#[test]
-#[ignore = "takes five minutes: make bench-sites"]
+#[ignore = "takes five minutes: make test-other"]
 fn two_hundred_sites_cause_no_false_problem() {
     const SITE_COUNT: usize = 200;
     const CHECK_COUNT: usize = 5;
