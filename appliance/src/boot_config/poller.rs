@@ -1,5 +1,7 @@
 //! The settings that make a machine the poller of a remote site, instead of a node.
 
+use super::servers::parse_host_port;
+
 /// The keys of those settings.
 pub(super) const KEYS: [&str; 4] = ["poller", "token", "proxy", "allow"];
 /// What `allow` can permit, each with its option of `elpis poller`.
@@ -37,10 +39,9 @@ fn split_list(value: &str) -> impl Iterator<Item = &str> {
 
 fn parse_server(text: &str) -> Option<String> {
     let address = text.trim_start_matches("https://").trim_end_matches('/');
-    let is_valid = !address.starts_with('-')
-        && is_word(address)
-        && address.chars().all(|c| c.is_ascii_alphanumeric() || "[].:_-".contains(c));
-    is_valid.then(|| address.to_owned())
+    parse_host_port(address)
+        .or_else(|| parse_host_port(&format!("{address}:443")))
+        .map(|_| address.to_owned())
 }
 
 impl PollerConfig {
@@ -138,6 +139,8 @@ mod tests {
                 true,
                 "a poller is no node",
             ),
+            ("elpis.poller=a:99999 elpis.token=elpis_site_1", true, "the cluster's address"),
+            ("elpis.poller=a:b:c elpis.token=elpis_site_1", true, "the cluster's address"),
             ("elpis.poller=--plugin-socket", false, "the cluster's address"),
             ("elpis.token=elpis_site_s3cret", true, "without elpis.poller"),
         ] {

@@ -60,23 +60,27 @@ pub struct LogServer {
     pub sha256: Option<String>,
 }
 
+/// Parses `HOST:PORT`, and returns an IPv6 address without its brackets.
+pub(super) fn parse_host_port(address: &str) -> Option<(String, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let port = port.parse().ok().filter(|port| *port > 0)?;
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    let is_name = (1..=253).contains(&host.len()) && host.chars().all(is_allowed) && !host.starts_with('-');
+    let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<Ipv6Addr>().ok());
+    Some((ipv6.map(|ip| ip.to_string()).or_else(|| is_name.then(|| host.to_owned()))?, port))
+}
+
 impl FromStr for LogServer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<LogServer, String> {
         let (address, sha256) =
             text.split_once(',').map_or((text, None), |(address, sum)| (address, Some(sum)));
-        let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
-        let port = port.parse().unwrap_or(0);
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-        let valid = (1..=253).contains(&host.len()) && host.chars().all(is_allowed) && !host.starts_with('-');
-        let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<Ipv6Addr>().ok());
-        let host = ipv6.map_or_else(|| host.to_owned(), |ip| ip.to_string());
         let sha256 = sha256.map(|sum| sum.trim().replace(':', "").to_ascii_lowercase());
         let sum = |sum: &String| sum.len() == 64 && sum.bytes().all(|digit| digit.is_ascii_hexdigit());
-        match (valid || ipv6.is_some()) && port > 0 && sha256.iter().all(sum) {
-            true => Ok(LogServer { host, port, sha256 }),
-            false => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
+        match parse_host_port(address).filter(|_| sha256.iter().all(sum)) {
+            Some((host, port)) => Ok(LogServer { host, port, sha256 }),
+            None => Err("expected HOST:PORT of a log server, followed by a comma and the SHA-256 of its \
                 certificate unless a trusted CA signed it"
                 .to_owned()),
         }

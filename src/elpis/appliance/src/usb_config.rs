@@ -280,6 +280,15 @@ mod tests {
     }
 
     #[test]
+    fn a_drive_changes_a_poller_but_makes_no_node_one() {
+        let drive = || parse_command_line("elpis.poller=b elpis.token=elpis_site_new");
+        let (config, errors) = merge("elpis.poller=a elpis.token=elpis_site_old", drive(), true);
+        assert_eq!((config, errors), BootConfig::from_options(&drive()));
+        let (config, errors) = merge("elpis.name=north", drive(), true);
+        assert!(config.poller.is_none() && errors[0].contains("already a node"), "{errors:?}");
+    }
+
+    #[test]
     fn detects_when_the_disk_of_a_drive_appears() {
         let drive = tempfile::tempdir().unwrap();
         fs::create_dir_all(drive.path().join("host6/target6:0:0/6:0:0:0")).unwrap();
