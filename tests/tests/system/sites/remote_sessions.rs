@@ -1,9 +1,9 @@
-//! SSH through a poller.
+//! Remote sessions through a poller.
 
 use super::*;
 use crate::support::terminal::SignedInClient;
 use crate::support::trust;
-use elpis_test_devices::{Sshd, free_port};
+use elpis_test_devices::{Sshd, Telnetd, free_port};
 
 #[test]
 fn a_session_passes_through_a_poller_that_allows_it() {
@@ -32,6 +32,17 @@ fn a_session_passes_through_a_poller_that_allows_it() {
     dev.run(&["settings", "set", "--remote-allow-local", "yes"]);
     test(&free_port().to_string(), "refused the connection");
     test(&port, "SSH-2.0-OpenSSH");
+    let telnetd = Telnetd::start();
+    let result = dev.json(&[
+        "remote",
+        "test",
+        "device",
+        "--protocol",
+        "telnet",
+        "--port",
+        &telnetd.port().to_string(),
+    ]);
+    assert_eq!(result["is_reachable"], true, "{result}");
 
     let (key, target) = (
         dev.dir().join("key"),
