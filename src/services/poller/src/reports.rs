@@ -64,7 +64,7 @@ impl Reports {
     }
 }
 
-/// Returns the reading for a report. An invalid one is forwarded too, because the cluster tells its agent's operators.
+/// Returns the reading for a report. An invalid one is forwarded too, because the cluster notifies its agent's operators.
 pub(crate) fn to_reading(name: String, content: Vec<u8>, received_ms: i64) -> Reading {
     let (xml, _) = elpis_agent_protocol::report::verify(&content);
     let parsed = elpis_agentxml::read(xml, &elpis_agentxml::Limits::default()).ok();

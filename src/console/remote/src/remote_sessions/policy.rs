@@ -18,7 +18,7 @@ const STANDARD_PORTS: [u16; 8] = [80, 443, 7946, 7947, 7948, 7949, 7950, 41121];
 const DATABASE_PORT: u16 = 3306;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way to a device. Connections to a site end with its `relay`.
+/// The route to a device. Connections to a site end with its `relay`.
 pub(super) struct Route {
     /// The nodes to try, in order.
     pub(super) nodes: Vec<GatewayNode>,
@@ -26,7 +26,7 @@ pub(super) struct Route {
     pub(super) relay: Option<AbortOnDropHandle<()>>,
 }
 
-/// Returns the way to a destination, which `nodes` try unless it is in a site.
+/// Returns the route to a destination, which `nodes` try unless it is in a site.
 pub(super) async fn route(
     app: &App,
     nodes: Vec<GatewayNode>,

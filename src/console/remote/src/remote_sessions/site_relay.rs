@@ -109,6 +109,7 @@ async fn open(
     Ok((responses, parse_response(&poller, &response)?))
 }
 
+/// A message of its own, so that it is translated separately from the reason before it.
 fn describe_reporter(poller: &str) -> String {
     format!("reported by the poller {poller}")
 }
