@@ -1,12 +1,30 @@
 //! Port allocation for servers that tests start.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::collections::HashSet;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Ports to allocate from: below the kernel's ephemeral range, and separate from the ports of `elpis dev`.
 const PORTS: Range<u16> = 12_000..20_000;
 const PORTS_PER_SLOT: u32 = 250;
+
+/// Returns the local ports of all sockets in this thread's network namespace. Binding a port to try it would be
+/// a race: a process that another thread starts at that moment holds the socket until its `exec`.
+fn ports_in_use() -> HashSet<u16> {
+    let mut ports = HashSet::new();
+    for table in ["tcp", "udp", "tcp6", "udp6"] {
+        let sockets = match std::fs::read_to_string(format!("/proc/thread-self/net/{table}")) {
+            Err(_) if table.ends_with('6') => continue, // A kernel without IPv6.
+            read => read.unwrap(),
+        };
+        ports.extend(sockets.lines().skip(1).map(|socket| {
+            let (_, port) = socket.split_whitespace().nth(1).unwrap().split_once(':').unwrap();
+            u16::from_str_radix(port, 16).unwrap()
+        }));
+    }
+    ports
+}
 
 /// Returns a loopback address that is free for both TCP and UDP, and that no outgoing connection can take
 /// before the server binds it.
@@ -16,10 +34,11 @@ pub fn free_address() -> SocketAddr {
     let slot = std::env::var("NEXTEST_TEST_GLOBAL_SLOT").map(|slot| slot.parse::<u32>().unwrap());
     let first = slot
         .map_or(std::process::id().wrapping_mul(61), |slot| slot * PORTS_PER_SLOT + std::process::id() % 50);
+    let in_use = ports_in_use();
     for _ in PORTS {
         let offset = first.wrapping_add(NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
         let address = SocketAddr::from(([127, 0, 0, 1], PORTS.start + offset as u16));
-        if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
+        if !in_use.contains(&address.port()) {
             return address;
         }
     }

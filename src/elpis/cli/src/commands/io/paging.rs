@@ -198,8 +198,9 @@ impl Listing<'_> {
             }
             offset += u32::try_from(rows.len())?;
             previous = std::mem::replace(&mut rows, read(Some(offset)).await?);
+            // A page also repeats if as many rows were added before it. Then it is not the first one.
             ensure!(
-                rows != previous,
+                rows != previous || rows != read(None).await?,
                 "the cluster does not page this list; update it, or omit the list options"
             );
         }
