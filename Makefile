@@ -101,6 +101,7 @@ endif
 	$(PROGRAM)
 	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
 	@iso/packages/poller/build target/release/elpis $(POLLER_PACKAGE)
+	@iso/packages/sign $(AGENT_BUNDLE)
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/build target/release/elpis target/iso/elpis-$(VERSION).iso release
 ifeq ($(VM),1)
 	@iso/virtual-machines target/release/elpis target/iso/elpis-$(VERSION).iso
@@ -112,6 +113,7 @@ deb: setup-build
 	$(PROGRAM) -p elpis-tentacle-cli --bin elpis-tentacle
 	@iso/packages/agent/bundle $(AGENT_BUNDLE) amd64 arm64 windows
 	@iso/packages/poller/build target/release/elpis $(POLLER_PACKAGE)
+	@iso/packages/sign $(AGENT_BUNDLE)
 	@ELPIS_AGENT_PACKAGES=$(AGENT_BUNDLE) iso/packages/elpis/build target/release/elpis target/deb/elpis_$(VERSION)_amd64.deb
 	@iso/packages/tentacle/build target/release/elpis-tentacle target/deb/elpis-tentacle_$(VERSION)_amd64.deb
 	cp $(AGENT_BUNDLE)/elpis-agent-amd64.deb target/deb/elpis-agent_$(VERSION)_amd64.deb

@@ -17,6 +17,7 @@ mod scoped;
 pub(crate) mod site_checks;
 pub(crate) mod sync;
 pub mod templates;
+pub mod updates;
 
 use crate::db::entity::Entity;
 use crate::db::statements::by_role;
@@ -32,6 +33,7 @@ pub(crate) const ENTITIES: &[Entity] = &[
     mibs::ENTITY,
     policies::ENTITY,
     push_urls::ENTITY,
+    updates::ENTITY,
     CORE,
 ];
 

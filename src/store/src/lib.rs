@@ -88,7 +88,7 @@ pub use collection::sync::commands::{DeleteSyncRemote, SYNC_SETTINGS, SaveSyncRe
 pub use collection::sync::{SYNC_JOB, SyncHealth, SyncRemote, SyncRemoteRow, SyncStatus, SyncUpdate};
 pub use collection::{
     admission, agent_config, agent_files, agent_review, discovery, enrollment, export, mibs, policies,
-    templates,
+    templates, updates,
 };
 pub use config::{
     ApplyConfig, ApplySteps, Config, ConfigAgent, ConfigAlertMode, ConfigCompound, ConfigFullName,

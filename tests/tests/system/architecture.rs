@@ -71,11 +71,13 @@ const LIMITED_CRATES: &[(&str, &[&str])] = &[
     ("elpis-monitor", &["elpis-i18n", "elpis-metrics", "elpis-regex", "elpis-text"]),
     ("elpis-panics", &[]),
     ("elpis-reports", &["elpis-api", "elpis-availability", "elpis-i18n", "elpis-monitor", "elpis-store"]),
+    ("elpis-self-update", &["elpis-agent-protocol"]),
     ("elpis-text", &[]),
 ];
 
 /// The software agent is small because its crates use only each other and these.
-const AGENT_DEPENDENCIES: &[&str] = &["elpis-agent-protocol", "elpis-panics", "elpis-text"];
+const AGENT_DEPENDENCIES: &[&str] =
+    &["elpis-agent-protocol", "elpis-panics", "elpis-self-update", "elpis-text"];
 
 /// External libraries, and the only crates that may depend on them.
 const RESTRICTED_LIBRARIES: &[(&str, &[&str])] = &[

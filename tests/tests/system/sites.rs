@@ -5,6 +5,7 @@ mod faults;
 mod network;
 mod remote_sessions;
 mod scale;
+mod updates;
 
 use crate::support::dev::DevCluster;
 use crate::support::recorder::Recorder;

@@ -41,6 +41,7 @@ if systemd_is_running; then systemctl daemon-reload; fi
 /usr/bin/elpis-agent
 /usr/lib/systemd/system/elpis-agent.service
 /usr/lib/systemd/system/elpis-agent.service.d
+/usr/share/elpis-agent
 %dir /etc/elpis-agent
 %config(noreplace) %attr(0640,root,elpis-agent) /etc/elpis-agent/agent.conf
 %dir /usr/share/doc/elpis-agent

@@ -1,4 +1,4 @@
-//! An enrolled agent's requests other than reports: check-ins, and polling for the remote configuration. They run in
+//! An enrolled agent's requests other than reports: check-ins, and polling for the remote configuration and updates. They run in
 //! their own thread, so that an unreachable server never delays the modules.
 
 use crate::config_file::ConfigFile;
@@ -11,10 +11,13 @@ use crate::remote::RemoteStore;
 use crate::run::Event;
 use anyhow::{Result, bail, ensure};
 use elpis_agent_config::Server;
-use elpis_agent_protocol::messages::{CONFIG_PATH, ConfigOffer, ConfigStatus};
+use elpis_agent_protocol::messages::{CONFIG_PATH, ConfigOffer, ConfigStatus, FILES_PREFIX};
 use elpis_agent_protocol::remote_config::{CollectionFile, EXTENSION, MAX_ENCRYPTED_BYTES};
+use elpis_agent_protocol::update::UpdateOffer;
+use elpis_self_update::Updater;
 use md5::{Digest, Md5};
 use std::io::Write;
+use std::path::Path;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -45,6 +48,10 @@ struct State {
     sent_status: Option<ConfigStatus>,
     failed_polls: u32,
     poll_error: String,
+    /// `None` if the agent does not update itself.
+    updater: Option<Updater>,
+    update_offer: Option<UpdateOffer>,
+    is_update_ready: bool,
 }
 
 /// A handle to the state that the main loop and the control thread share.
@@ -74,7 +81,9 @@ pub(crate) fn try_each<T>(
 
 fn download(session: &mut Session<'_>, file: &CollectionFile, target: &mut dyn Write) -> Result<()> {
     let is_found = match session {
-        Session::Https(client) => client.get_file(&file.sha256, file.size, target).map(|()| true)?,
+        Session::Https(client) => {
+            client.get(&format!("{FILES_PREFIX}{}", file.sha256), file.size, target).map(|()| true)?
+        }
         Session::Tentacle(connection) => {
             connection.receive(&format!("{}.efile", file.sha256), file.size, target)?
         }
@@ -94,7 +103,7 @@ impl Control {
     }
 
     /// Adopts a configuration's servers and interval.
-    pub(crate) fn configure(&self, file: &ConfigFile, routes: &[Route]) -> Result<()> {
+    pub(crate) fn configure(&self, file: &ConfigFile, routes: &[Route], state_dir: &Path) -> Result<()> {
         let nodes = routes.first().map_or(&[][..], |route| &route.nodes);
         let consoles = match nodes.first() {
             Some(Endpoint::Https(..)) => nodes.to_vec(),
@@ -105,6 +114,8 @@ impl Control {
         state.tentacle_servers =
             nodes.iter().filter(|node| matches!(node, Endpoint::Tentacle(_))).cloned().collect();
         state.is_remote_allowed = file.allows_remote();
+        // An update could not pass its trial without a report.
+        state.updater = crate::update::updater(file, state_dir).filter(|_| !file.config.runtime.standby);
         state.poll_interval = file.config.runtime.interval.min(MAX_POLL_INTERVAL);
         drop(state);
         self.wake();
@@ -157,13 +168,39 @@ impl Control {
             // A key rotation waits for this confirmation.
             is_renewed |= self.check_in();
         }
-        self.poll() || is_renewed
+        let is_changed = self.poll() || is_renewed;
+        self.download_update();
+        is_changed
+    }
+
+    fn download_update(&self) {
+        let mut state = self.lock();
+        let (Some(offer), Some(updater)) = (state.update_offer.take(), state.updater.clone()) else { return };
+        drop(state);
+        let Some(download) = updater.accept(offer) else { return };
+        let result = self.call_console(|client| {
+            client.get(&download.url_path(), download.size(), &mut download.create_file()?)?;
+            download.verify().map_err(anyhow::Error::msg)
+        });
+        let is_ready = updater.finish(download, result.map(drop).map_err(|error| format!("{error:#}")));
+        self.lock().is_update_ready = is_ready;
+    }
+
+    /// Returns the updater if an update waits for its trial.
+    pub(crate) fn ready_update(&self) -> Option<Updater> {
+        let state = self.lock();
+        state.updater.clone().filter(|_| state.is_update_ready)
+    }
+
+    fn status(&self, state: &State) -> ConfigStatus {
+        let updates = state.updater.as_ref().map(Updater::status);
+        ConfigStatus { updates, ..self.remote.status(state.is_remote_allowed) }
     }
 
     /// Sends the status if it differs from the one that a console has received.
     pub(crate) fn send_changed_status(&self) {
         let state = self.lock();
-        let status = self.remote.status(state.is_remote_allowed);
+        let status = self.status(&state);
         if state.sent_status.as_ref().is_none_or(|sent| *sent == status) {
             return;
         }
@@ -211,13 +248,16 @@ impl Control {
 
     /// Sends the status, and returns the console and its offer.
     fn exchange_status(&self) -> Result<(Endpoint, Option<Vec<u8>>)> {
-        let is_allowed = self.lock().is_remote_allowed;
-        let status = self.remote.status(is_allowed);
+        let status = self.status(&self.lock());
         let result = self.call_console(|client| client.post(CONFIG_PATH, &status));
         self.lock().sent_status = result.is_ok().then_some(status);
         result.map(|(console, offer)| match offer {
             ConfigOffer::Unchanged => (console, None),
             ConfigOffer::Update { encrypted } => (console, Some(encrypted.into_bytes())),
+            ConfigOffer::UpdateProgram(offer) => {
+                self.lock().update_offer = Some(offer);
+                (console, None)
+            }
         })
     }
 

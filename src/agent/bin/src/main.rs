@@ -22,6 +22,7 @@ mod run;
 mod services;
 mod state_file;
 mod takeover;
+mod update;
 #[cfg(windows)]
 mod windows;
 

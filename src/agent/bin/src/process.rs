@@ -102,6 +102,7 @@ pub(crate) fn handle_signals(exit_code: i32, events: SyncSender<Event>) -> Resul
         }
         log::info("stopping");
         crate::remote::trial::interrupt();
+        crate::update::record_exit();
         elpis_agent_system::command::shut_down();
         crate::delivery::log_reports_lost_from_memory();
         std::process::exit(exit_code);

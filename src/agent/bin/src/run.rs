@@ -6,7 +6,7 @@ use crate::delivery::{self, Route, Sender};
 use crate::enrollment::{self, Enrolled};
 use crate::log::{self, LogFile};
 use crate::remote::{RemoteStore, trial};
-use crate::{Paths, files, identity, process, takeover};
+use crate::{Paths, files, identity, process, takeover, update};
 use anyhow::{Context as _, Result};
 use elpis_agent_collector::{Collector, Context, Cycle, Mode, ModuleFailure};
 use elpis_agent_config::{Severity, Source};
@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Bounds of the time for which a run's log line waits for the result of the delivery.
 pub(crate) const MIN_DELIVERY_WAIT: Duration = Duration::from_millis(250);
 const MAX_DELIVERY_WAIT: Duration = Duration::from_secs(10);
@@ -182,9 +181,10 @@ impl Agent {
         let remote = file
             .remote_version
             .map_or(String::new(), |version| format!(" and remote configuration {version}"));
-        log::info(format!("elpis-agent {VERSION} runs as {name} with {}{remote}", file.label()));
+        let version = elpis_self_update::version().to_owned();
+        log::info(format!("elpis-agent {version} runs as {name} with {}{remote}", file.label()));
         if let Some(control) = &setup.control {
-            control.configure(&file, &routes)?;
+            control.configure(&file, &routes, &paths.state_dir)?;
         }
         let endpoints = routes.iter().flat_map(|route| route.nodes.iter().chain(&route.fallbacks));
         endpoints.filter_map(|endpoint| endpoint.security_warning()).for_each(log::warn);
@@ -193,7 +193,7 @@ impl Agent {
         let context = Context {
             name,
             alias: identity::alias(&file.config.identity),
-            version: VERSION.to_owned(),
+            version,
             home: file.home.clone(),
             state_dir: (!print).then(|| paths.state_dir.clone()),
         };
@@ -318,21 +318,34 @@ pub(crate) fn run(paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
     let runtime = &file.config.runtime;
     let state_dir = (!print).then_some(paths.state_dir.as_path());
     process::configure(runtime.nice, runtime.user.as_deref(), state_dir)?;
+    if let Some(state_dir) = state_dir {
+        // An update takes the lock itself.
+        drop(process::lock_state_dir(state_dir)?);
+        configure_log(&file);
+        update::launch(&file, state_dir);
+    }
+    let result = run_this_version(file, paths, once, print);
+    update::record_exit();
+    result
+}
+
+fn run_this_version(file: ConfigFile, paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
+    let runtime = &file.config.runtime;
     let is_single_run = once || runtime.cron_mode;
     // A single run that is interrupted has not delivered its report.
     let (event_sender, events) = mpsc::sync_channel(MAX_QUEUED_EVENTS);
     process::handle_signals(i32::from(is_single_run), event_sender.clone())?;
-    let _lock = state_dir.map(process::lock_state_dir).transpose()?;
-    if !print {
-        configure_log(&file);
-    }
+    let _lock = (!print).then(|| process::lock_state_dir(&paths.state_dir)).transpose()?;
     let is_taking_over = takeover::is_pending(&file.home);
-    let mut due =
-        Instant::now() + if once || is_taking_over { Duration::ZERO } else { runtime.delayed_startup };
+    let starts_at_once = once || is_taking_over || elpis_self_update::is_restarted();
+    let mut due = Instant::now() + if starts_at_once { Duration::ZERO } else { runtime.delayed_startup };
     let setup = Setup::new(paths, print, is_taking_over)?;
+    if elpis_self_update::is_on_trial() && !print {
+        return update::pass_trial(paths, || run_once(file, &setup));
+    }
     if is_single_run {
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        return run_once(file, &setup);
+        return Ok(if run_once(file, &setup)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     let mut agent = Agent::start(Prepared::new(file, &setup)?, &setup)?;
     if let Some(control) = &setup.control {
@@ -351,15 +364,26 @@ pub(crate) fn run(paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
                 (agent, is_new) = setup.restart(agent, Event::Refresh)?;
                 needs_refresh = !is_new;
             }
-            agent = setup.run_cycle(agent, Mode::Scheduled)?.0;
+            let is_delivered;
+            (agent, is_delivered) = setup.run_cycle(agent, Mode::Scheduled)?;
+            // Now the cluster is reachable, no report is in memory, and the next one is furthest away.
+            if let Some(updater) =
+                setup.control.as_ref().and_then(Control::ready_update).filter(|_| is_delivered)
+            {
+                drop(agent);
+                elpis_agent_system::command::kill_all();
+                return Err(updater.restart()).context("cannot restart for an update");
+            }
             due = next_cycle(due, agent.file.config.runtime.intensive_interval, Instant::now());
         }
     }
 }
 
-fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<ExitCode> {
+/// Returns whether the report was delivered.
+fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<bool> {
     if let Some(control) = &setup.control {
-        control.configure(&file, &delivery::routes(&file, setup.enrolled.as_deref())?)?;
+        let routes = delivery::routes(&file, setup.enrolled.as_deref())?;
+        control.configure(&file, &routes, &setup.paths.state_dir)?;
         control.synchronize();
     }
     let agent = Agent::start(Prepared::new(file, setup)?, setup)?;
@@ -367,7 +391,7 @@ fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<ExitCode> {
     drop(agent);
     delivery::log_reports_lost_from_memory();
     setup.control.as_ref().inspect(|control| control.send_changed_status());
-    Ok(if is_delivered { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(is_delivered)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod convert;
 mod home;
 mod stock;
 
+pub(crate) use cluster::{settled_status, wait_for_report};
 pub(crate) use home::{interruption, is_pending};
 
 use crate::config_file::ConfigFile;
@@ -155,7 +156,8 @@ fn take_over(
     home.copy_plugins(&stock.record)?;
     services::set_account(&home.dir, account)?;
     enroll::enroll(enrollment, paths)?;
-    let before = cluster::status_before_start(paths)?;
+    let before = settled_status(paths)?;
+    ensure!(!before.is_disabled, "the agent is disabled in Elpis, so no report would be stored; enable it");
     say(&match &before.group {
         Some(group) => format!("The agent and its history continue in the group {group}."),
         None => "The cluster has no agent of this name yet, and creates it in the token's group.".to_owned(),
@@ -163,7 +165,7 @@ fn take_over(
     services::enable()?;
     services::restart()?;
     say("Waiting for the first report to be stored.");
-    cluster::wait_for_report(paths, before.time, wait)?;
+    wait_for_report(paths, before.time, wait)?;
     service.disable(stock_home).context("cannot stop the Pandora FMS agent")?;
     services::stop()?;
     // A plugin may keep its position in a file beside itself.

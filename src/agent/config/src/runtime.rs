@@ -47,6 +47,7 @@ pub(crate) fn read(globals: &mut Globals<'_, '_>, has_modules: bool, collections
         remote_config: globals
             .line("remote_config")
             .map(|line| globals.get(line.token, values::flag).unwrap_or(false)),
+        update_key: globals.text("update_key"),
         threads: globals.get("agent_threads", |text| values::integer(text, 1..=256)),
     }
 }

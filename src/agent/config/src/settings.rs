@@ -201,6 +201,8 @@ pub struct Runtime {
     pub downloaded_collections: Option<PathBuf>,
     /// `remote_config`, or `None` if the file does not say. An invalid value counts as off.
     pub remote_config: Option<bool>,
+    /// The file with the key that must have signed an update, or `None` if the agent does not update itself.
+    pub update_key: Option<String>,
     /// `agent_threads` (at least 1), or `None` if the file does not say.
     pub threads: Option<usize>,
 }
@@ -226,6 +228,7 @@ impl Default for Runtime {
             collections: Vec::new(),
             downloaded_collections: None,
             remote_config: None,
+            update_key: None,
             threads: None,
         }
     }

@@ -12,7 +12,7 @@ pub(crate) const GLOBAL: &[&str] = &[
     "latitude", "logfile", "logrotate", "logsize", "longitude", "pandora_nice", "pandora_user",
     "parent_agent_name", "position_description", "remote_config", "secondary_groups", "secondary_mode",
     "standby", "temporal", "temporal_max_files", "temporal_max_size", "temporal_min_size", "timezone_offset",
-    "url_address", "xml_buffer",
+    "update_key", "url_address", "xml_buffer",
 ];
 
 /// The tokens of [`GLOBAL`] that a remote configuration can set.

@@ -24,6 +24,7 @@ mod snmp;
 mod state_labels;
 mod sync;
 mod templates;
+mod updates;
 
 use elpis_console_core::feature::Feature;
 
@@ -46,4 +47,5 @@ pub static FEATURES: &[&Feature] = &[
     &sites::FEATURE,
     &snmp::FEATURE,
     &sync::FEATURE,
+    &updates::FEATURE,
 ];

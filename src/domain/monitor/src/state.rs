@@ -89,6 +89,20 @@ states! {
         Stale = "stale",
     }
 
+    /// How an agent's or a poller's version compares with the cluster's packages.
+    UpdateState {
+        /// It has refused the ordered update, or rolled it back.
+        Failed = "failed",
+        /// Its update is ordered.
+        Pending = "pending",
+        /// It is older, and accepts updates.
+        Outdated = "outdated",
+        /// It is older or another product, and does not update itself.
+        Manual = "manual",
+        /// It is not older.
+        Current = "current",
+    }
+
     /// The state of a run of the import.
     ImportRunState {
         /// It runs, or waits to be resumed.

@@ -279,8 +279,16 @@ pub(crate) fn poller(options: PollerOptions) -> ExitCode {
         tentacle_networks: options.tentacle_from,
         status_file: options.status_file,
         allows_remote_sessions: options.remote_sessions,
+        update_key: options.update_key,
     };
-    serve(async move |stop| Ok(elpis_poller::run(config, stop).await?))
+    let (log, mut status) = (crate::log::init(), 0);
+    // Signals are not handled yet, so a stop ends the trial of an update without a verdict.
+    elpis_poller::launch_update(&config);
+    let code = serve_with(log, async |stop| {
+        status = elpis_poller::run(config, stop).await?;
+        Ok(())
+    });
+    if status == 0 { code } else { ExitCode::from(status) }
 }
 
 pub(crate) fn remote_gateway(options: RemoteGatewayOptions) -> ExitCode {
@@ -470,7 +478,13 @@ where
 /// Runs the main task of a process with logging, a runtime, signal handling and systemd notifications, and
 /// returns the exit code.
 fn serve(work: impl AsyncFnOnce(CancellationToken) -> Result<()>) -> ExitCode {
-    let log = crate::log::init();
+    serve_with(crate::log::init(), work)
+}
+
+fn serve_with(
+    log: crate::log::LogHandle,
+    work: impl AsyncFnOnce(CancellationToken) -> Result<()>,
+) -> ExitCode {
     let run = || -> Result<()> {
         let runtime = Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")?;
         runtime.block_on(async {

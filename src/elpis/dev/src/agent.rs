@@ -13,15 +13,17 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 
 const INTERVAL_SECONDS: u32 = 10;
+const PACKAGES: &str = "agent-packages";
 
 /// Returns the path of the agent program, which is expected next to this executable.
 pub(super) fn program() -> Result<PathBuf> {
     Ok(supervisor::current_executable()?.with_file_name("elpis-agent"))
 }
 
-/// Returns the directory, next to this executable, with the agent packages that the consoles serve.
-pub(super) fn packages_dir() -> Result<PathBuf> {
-    Ok(supervisor::current_executable()?.with_file_name("agent-packages"))
+/// Returns the directory with the packages that the consoles serve: the cluster's own, or else the one next to this executable.
+pub(super) fn packages_dir(layout: &Layout) -> Result<PathBuf> {
+    let own = layout.path(PACKAGES);
+    Ok(if own.is_dir() { own } else { supervisor::current_executable()?.with_file_name(PACKAGES) })
 }
 
 pub(super) fn config_file(layout: &Layout) -> PathBuf {

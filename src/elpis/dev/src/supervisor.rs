@@ -307,7 +307,7 @@ fn arguments(layout: &Layout, node: &NodePorts, name: &str) -> Result<Vec<String
             ("--sql-port", node.sql.to_string()),
             ("--admin-password", layout.path("admin.password").display().to_string()),
             ("--commands", layout.path("commands").display().to_string()),
-            ("--agent-packages", super::agent::packages_dir()?.display().to_string()),
+            ("--agent-packages", super::agent::packages_dir(layout)?.display().to_string()),
             ("--readers", layout.read_only_socket(&node.name).display().to_string()),
             ("--gateway-socket", gateway_socket),
         ],

@@ -12,6 +12,7 @@ mod pin;
 pub mod remote_config;
 pub mod report;
 pub mod request;
+pub mod update;
 
 pub use keys::{DecryptionKey, EncryptionKey, PublicKey, SigningKey, sha256_hex};
 pub use pin::Pin;

@@ -5,6 +5,7 @@
 //! invalid. After 429, a 5xx status or a connection error, an agent tries another node or retries later. Status 400 or
 //! 413 for a report means that no node will ever accept it.
 
+use crate::update::{UpdateOffer, UpdateStatus};
 use crate::{EncryptionKey, Pin, PublicKey};
 use serde::{Deserialize, Serialize};
 
@@ -128,9 +129,12 @@ pub struct ConfigStatus {
     pub received_sha256: Option<String>,
     /// Why the agent refused or rolled back the configuration that it last received.
     pub failure: Option<String>,
+    /// The state of its updates; `None` = it does not update itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub updates: Option<UpdateStatus>,
 }
 
-/// What an agent should do about its remote configuration.
+/// What an agent should do about its remote configuration or its program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum ConfigOffer {
@@ -141,4 +145,6 @@ pub enum ConfigOffer {
         /// The result of [`encrypt`](crate::remote_config::encrypt).
         encrypted: String,
     },
+    /// Verify, download and try this release. Only an agent that has sent [`ConfigStatus::updates`] gets this.
+    UpdateProgram(UpdateOffer),
 }

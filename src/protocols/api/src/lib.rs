@@ -83,6 +83,7 @@ pub mod sync;
 pub mod templates;
 pub mod time;
 pub mod traps;
+pub mod updates;
 mod url;
 pub mod users;
 

@@ -7,6 +7,7 @@
 //! variants under a new [`VERSION`].
 
 use crate::{AgentChecks, Reading, RepeatRequest, RepeatResult};
+use elpis_agent_protocol::update::{UpdateOffer, UpdateStatus};
 use elpis_monitor::ModuleId;
 use elpis_monitor::trap::{DatagramReply, ForwardedDatagram};
 use serde::{Deserialize, Serialize};
@@ -146,6 +147,8 @@ pub struct Heartbeat {
     pub in_progress: Vec<(u16, ModuleId)>,
     /// How well it keeps up.
     pub load: Load,
+    /// The state of its updates; `None` = it does not update itself.
+    pub updates: Option<UpdateStatus>,
 }
 
 /// How well a poller keeps up.
@@ -208,6 +211,8 @@ pub enum ToPoller {
     DatagramsProcessed(Option<Vec<DatagramReply>>),
     /// Further input for the request with this number.
     RequestInput(u64, Vec<u8>),
+    /// The poller should verify, download and try this release. It is repeated until the poller has, or reports a failure.
+    Update(UpdateOffer),
 }
 
 /// The addresses and keys of a cluster.

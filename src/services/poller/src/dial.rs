@@ -76,6 +76,10 @@ impl Dialer {
         Ok((server, TokioIo::new(hyper::upgrade::on(response).await.map_err(failed)?)))
     }
 
+    pub(crate) async fn get(&mut self, cluster: &ClusterAccess, path: &str) -> Result<Incoming, DialError> {
+        Ok(self.request(cluster, (Method::GET, path), Vec::new()).await?.1.into_body())
+    }
+
     /// Prefers the other nodes from now on.
     pub(crate) fn avoid(&mut self, server: String) {
         self.avoided = Some(server);

@@ -11,7 +11,8 @@ use crate::reports::{self, Reports};
 use crate::requests::Requests;
 use crate::status::StatusFile;
 use crate::traps::Traps;
-use crate::{Config, PollerError};
+use crate::update::{TRIAL_TIME, Trial, Updates};
+use crate::{Config, Exit, PollerError};
 use elpis_monitor::check::CHECK_TYPES;
 use elpis_node_api::boottime_ms;
 use elpis_probe::{Limits, Prober};
@@ -37,6 +38,8 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// Losses are reported for this many heartbeats after the last one.
 const LOSS_HEARTBEATS: u32 = 900;
+/// The time for which a restart waits for running checks.
+const MAX_DRAIN: Duration = Duration::from_secs(3);
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The content of the state file.
@@ -82,6 +85,8 @@ struct Engine<'a> {
     is_saving_failing: bool,
     is_identity_changed: bool,
     is_sync_failing: bool,
+    updates: Updates,
+    trial: Trial,
 }
 
 #[expect(
@@ -118,7 +123,7 @@ pub(crate) async fn run(
     identity: Identity,
     status: &StatusFile,
     stop: &CancellationToken,
-) -> Result<(), PollerError> {
+) -> Result<Exit, PollerError> {
     let (events_tx, mut events) = mpsc::channel(4);
     let mut engine = Engine::open(config, directory, identity)?;
     let (mut reports, mut link) = (Reports::listen(config).await?, JoinSet::new());
@@ -128,10 +133,17 @@ pub(crate) async fn run(
         events_tx,
         status.clone(),
     ));
+    // This ends a trial whose parent process was killed.
+    let trial_end = elpis_self_update::is_on_trial().then(|| Instant::now() + 2 * TRIAL_TIME);
+    // Once set, no further check starts.
+    let mut exit: Option<(Exit, Instant)> = None;
     loop {
-        let until = engine.next_wakeup();
+        let until = engine.next_wakeup(exit.is_none());
         tokio::select! {
-            () = stop.cancelled() => return engine.close(),
+            () = stop.cancelled() => return engine.close().map(|()| Exit::Stopped),
+            Some(is_ready) = engine.updates.finished() => {
+                exit = exit.or(is_ready.then(|| (Exit::Update, Instant::now() + MAX_DRAIN)));
+            }
             Some(event) = events.recv() => engine.handle_event(event)?,
             repeated = engine.runner.wait() => {
                 repeated.into_values().for_each(|results| engine.send(&FromPoller::Repeated(results)));
@@ -144,7 +156,17 @@ pub(crate) async fn run(
             Some(synced) = engine.syncs.join_next() => engine.finish_sync(synced.unwrap_or_else(|error| Err(error.into()))),
             () = sleep_until(until) => {}
         }
-        engine.advance()?;
+        engine.advance(exit.is_none())?;
+        if trial_end.is_some() && engine.trial.is_passed() {
+            exit.get_or_insert((Exit::TrialPassed, Instant::now() + MAX_DRAIN));
+        } else if let Some(end) = trial_end.filter(|end| Instant::now() >= *end) {
+            exit = Some((Exit::Stopped, end));
+        }
+        if let Some((exit, _)) =
+            exit.filter(|(_, deadline)| engine.runner.is_idle() || Instant::now() >= *deadline)
+        {
+            return engine.close().map(|()| exit);
+        }
     }
 }
 
@@ -188,6 +210,8 @@ impl<'a> Engine<'a> {
             is_saving_failing: false,
             is_identity_changed: false,
             is_sync_failing: false,
+            updates: Updates::new(config),
+            trial: Trial::default(),
         };
         engine.save();
         engine.schedule_all()?;
@@ -229,18 +253,21 @@ impl<'a> Engine<'a> {
         Ok(())
     }
 
-    fn next_wakeup(&mut self) -> Instant {
+    fn next_wakeup(&mut self, starts_checks: bool) -> Instant {
         let flush = (!self.unbuffered.is_empty()).then_some(self.next_flush);
-        [self.runner.next_start(self.now_ms()), flush]
+        [self.runner.next_start(self.now_ms()).filter(|_| starts_checks), flush]
             .into_iter()
             .flatten()
             .fold(self.next_tick, Instant::min)
     }
 
-    fn advance(&mut self) -> Result<(), PollerError> {
+    fn advance(&mut self, starts_checks: bool) -> Result<(), PollerError> {
         let (now, now_ms) = (Instant::now(), self.now_ms());
         self.runner.take_readings(now_ms, |reading| self.unbuffered.push(reading));
-        self.runner.dispatch(now_ms);
+        self.trial.has_results |= !self.unbuffered.is_empty();
+        if starts_checks {
+            self.runner.dispatch(now_ms);
+        }
         if now >= self.next_flush && !self.unbuffered.is_empty() {
             self.next_flush = now + FLUSH_INTERVAL;
             self.flush()?;
@@ -396,7 +423,13 @@ impl<'a> Engine<'a> {
         let load =
             Load { checks, lag_s, buffered_bytes: self.buffer.bytes(), delay_s, losses: self.buffer.losses };
         let in_progress = self.runner.long_running(Instant::now());
-        self.send(&FromPoller::Heartbeat(Heartbeat { sent_at_ms: boottime_ms(), in_progress, load }));
+        let updates = self.updates.status.clone();
+        self.send(&FromPoller::Heartbeat(Heartbeat {
+            sent_at_ms: boottime_ms(),
+            in_progress,
+            load,
+            updates,
+        }));
         Ok(true)
     }
 
@@ -419,7 +452,8 @@ impl<'a> Engine<'a> {
                     (Delivery::default(), Requests::new(self.config.allows_remote_sessions));
                 self.traps.restart();
                 self.connection = Some(Connection { outgoing, delivery, is_replaying: false, requests });
-                let (release, check_types) = (env!("CARGO_PKG_VERSION").to_owned(), check_types(self.config));
+                let (release, check_types) =
+                    (elpis_self_update::version().to_owned(), check_types(self.config));
                 self.send(&FromPoller::Hello { version: VERSION, release, check_types });
                 self.send_heartbeat().map(drop)
             }
@@ -445,7 +479,13 @@ impl<'a> Engine<'a> {
                 self.cluster.send_replace(cluster.clone());
                 (self.identity.cluster, self.is_identity_changed) = (cluster, true);
             }
-            ToPoller::Time { sent_at_ms, cluster_ms } => self.synchronize(cluster_ms, sent_at_ms)?,
+            ToPoller::Time { sent_at_ms, cluster_ms } => {
+                self.trial.answered_heartbeats = self.trial.answered_heartbeats.saturating_add(1);
+                self.synchronize(cluster_ms, sent_at_ms)?;
+            }
+            ToPoller::Update(offer) => {
+                self.updates.offer(offer, self.identity.dialer(self.config)?, self.identity.cluster.clone());
+            }
             ToPoller::Shards(shards) => {
                 for (shard, agents) in shards {
                     self.runner.set_shard(shard, &agents, now_ms);
@@ -462,6 +502,7 @@ impl<'a> Engine<'a> {
                 let Some(connection) = &mut self.connection else { return Ok(()) };
                 let forced =
                     connection.delivery.commit(number, &mut self.buffer).map_err(self.buffer_error())?;
+                self.trial.has_stored |= self.trial.has_results;
                 forced.into_iter().for_each(|module| self.runner.end_forced_run(module));
                 self.deliver()?;
             }

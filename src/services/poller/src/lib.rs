@@ -24,8 +24,10 @@ mod reports;
 mod requests;
 mod status;
 mod traps;
+mod update;
 
 use directory::Directory;
+use elpis_self_update::{TRIAL_PASSED, Updater};
 use status::StatusFile;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -59,6 +61,19 @@ pub struct Config {
     pub status_file: Option<PathBuf>,
     /// Whether the cluster's remote sessions may pass through it.
     pub allows_remote_sessions: bool,
+    /// The file with the key that must have signed an update; `None` = the poller does not update itself.
+    pub update_key: Option<PathBuf>,
+}
+
+/// The reason why a poller has stopped without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exit {
+    /// It was asked to.
+    Stopped,
+    /// An update is ready for its trial.
+    Update,
+    /// It is an update, and has passed its trial.
+    TrialPassed,
 }
 
 /// The reason why a poller cannot run.
@@ -89,6 +104,9 @@ pub enum PollerError {
     /// The cluster has refused the token or the key.
     #[error("the cluster has refused this poller: {0}")]
     Refused(String),
+    /// The installed program cannot be started.
+    #[error("cannot restart for an update: {0}")]
+    Restart(std::io::Error),
     /// A key cannot be created or used.
     #[error("cannot set up the poller's keys: {0}")]
     Crypto(String),
@@ -100,7 +118,15 @@ impl PollerError {
     }
 }
 
-/// Runs a poller until `stop` is cancelled.
+/// Replaces this process with the newest update that works, if there is one. Call it before [`run`].
+pub fn launch_update(config: &Config) {
+    // If another poller has the directory, `run` reports that.
+    if let Some(updater) = update::updater(config).filter(|_| Directory::open(&config.data).is_ok()) {
+        updater.launch(update::TRIAL_TIME);
+    }
+}
+
+/// Runs a poller until `stop` is cancelled. Returns the exit status of the process.
 ///
 /// # Errors
 /// If it cannot enroll, has been revoked, or cannot write its files. Its site's other pollers then take over.
@@ -109,14 +135,21 @@ impl PollerError {
 pub fn run(
     config: Config,
     stop: CancellationToken,
-) -> Pin<Box<dyn Future<Output = Result<(), PollerError>> + Send>> {
+) -> Pin<Box<dyn Future<Output = Result<u8, PollerError>> + Send>> {
     Box::pin(async move {
         let status = StatusFile(config.status_file.clone());
         status.write(Err("it has just started"));
         let result = Box::pin(enroll_and_run(&config, &status, &stop)).await;
-        status
-            .write(Err(&result.as_ref().map_or_else(ToString::to_string, |()| "it has stopped".to_owned())));
-        result
+        status.write(Err(&result.as_ref().map_or_else(ToString::to_string, |_| "it has stopped".to_owned())));
+        let updater = update::updater(&config);
+        updater.iter().for_each(Updater::record_exit);
+        match (result?, updater) {
+            (Exit::Update, Some(updater)) if !stop.is_cancelled() => {
+                Err(PollerError::Restart(updater.restart()))
+            }
+            (Exit::TrialPassed, _) => Ok(TRIAL_PASSED),
+            _ => Ok(0),
+        }
     })
 }
 
@@ -124,11 +157,11 @@ async fn enroll_and_run(
     config: &Config,
     status: &StatusFile,
     stop: &CancellationToken,
-) -> Result<(), PollerError> {
+) -> Result<Exit, PollerError> {
     let directory = Directory::open(&config.data)?;
     let enrolled =
         stop.run_until_cancelled(Box::pin(identity::load_or_enroll(config, &directory, status))).await;
-    let Some(identity) = enrolled.transpose()? else { return Ok(()) };
+    let Some(identity) = enrolled.transpose()? else { return Ok(Exit::Stopped) };
     let result = Box::pin(engine::run(config, &directory, identity, status, stop)).await;
     if let Err(PollerError::Refused(_)) = &result {
         // The checks contain the site's credentials.

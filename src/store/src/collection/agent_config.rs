@@ -18,7 +18,7 @@ pub use status::{AgentConfigRow, Recipient};
 pub use versions::{ConfigVersion, EnableAgentConfig, SaveAgentConfig};
 pub(crate) use versions::{identity_changed, resume_stock_version, stock_version};
 
-use crate::DbRole::Console;
+use crate::DbRole::{Console, Worker};
 use crate::admin::approval::{ApprovalPolicy, ApprovalSubject};
 use crate::db::entity::{Cascade, Entity};
 use crate::db::statements::by_role;
@@ -28,7 +28,7 @@ use sqlx::mysql::MySqlConnection;
 pub(crate) const ENTITY: Entity = Entity {
     grants: &[
         ("tagent_collection", &[(Console, "SID")]),
-        ("tagent_config", &[(Console, "SIUD")]),
+        ("tagent_config", &[(Worker, "S"), (Console, "SIUD")]),
         ("tagent_config_version", &[(Console, "SIUD")]),
         ("tcollection_file", &[(Console, "SIUD")]),
     ],

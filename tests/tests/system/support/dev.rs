@@ -58,7 +58,7 @@ impl DevCluster {
         )
     }
 
-    fn start(self, options: &[&str]) -> DevCluster {
+    pub(crate) fn start(self, options: &[&str]) -> DevCluster {
         // The test runner's arguments name the test. The slow suites run one test at a time.
         let runs_alone = std::env::args().any(|word| word.contains("multi_node::") || word == "--ignored");
         assert!(

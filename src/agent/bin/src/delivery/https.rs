@@ -4,7 +4,7 @@ use super::connection::{Connection, TcpServer};
 use super::endpoint::SendOutcome;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_agent_protocol::messages::{
-    AgentInfo, CHECK_IN_PATH, CheckInRequest, Enrollment, ErrorResponse, FILES_PREFIX, REPORTS_PREFIX,
+    AgentInfo, CHECK_IN_PATH, CheckInRequest, Enrollment, ErrorResponse, REPORTS_PREFIX,
 };
 use elpis_agent_protocol::remote_config::MAX_ENCRYPTED_BYTES;
 use elpis_agent_protocol::{Pin, SigningKey, request};
@@ -50,7 +50,7 @@ pub(crate) fn status_of(error: &anyhow::Error) -> Option<u16> {
 
 /// Describes this program.
 pub(crate) fn agent_info() -> AgentInfo {
-    AgentInfo { version: env!("CARGO_PKG_VERSION").to_owned(), platform: format!("{OS}-{ARCH}") }
+    AgentInfo { version: elpis_self_update::version().to_owned(), platform: format!("{OS}-{ARCH}") }
 }
 
 /// A connection to a console, on which every request is signed.
@@ -163,9 +163,8 @@ impl<'a> Client<'a> {
         self.post(CHECK_IN_PATH, &CheckInRequest { info: agent_info(), trusted_pin })
     }
 
-    /// Downloads a collection's file.
-    pub(crate) fn get_file(&mut self, sha256: &str, max_bytes: u64, target: &mut dyn Write) -> Result<()> {
-        self.exchange("GET", &format!("{FILES_PREFIX}{sha256}"), b"", max_bytes, target).map(drop)
+    pub(crate) fn get(&mut self, path: &str, max_bytes: u64, target: &mut dyn Write) -> Result<()> {
+        self.exchange("GET", path, b"", max_bytes, target).map(drop)
     }
 
     pub(super) fn send_report(&mut self, name: &str, content: &[u8]) -> Result<SendOutcome> {

@@ -1,11 +1,11 @@
-//! A takeover's requests to the cluster.
+//! The requests with which a takeover or an update learns that it works.
 
 use crate::control::try_each;
 use crate::delivery::endpoint::{Endpoint, Session};
 use crate::delivery::https::{Client, status_of};
 use crate::enrollment::{Enrolled, EnrollmentFile};
 use crate::{Paths, services};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use elpis_agent_config::Server;
 use elpis_agent_protocol::messages::{REPORT_STATUS_PATH, ReportStatus, WITHDRAW_PATH};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The time in which the cluster stores a stock agent's report that it admitted before the enrollment.
+/// The time in which the cluster stores a report that it has already admitted.
 const SETTLING_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize)]
@@ -35,18 +35,17 @@ fn status(paths: &Paths) -> Result<ReportStatus> {
         .context("cannot ask the cluster about the agent's reports")
 }
 
-/// Returns a status whose time separates the stock agent's reports from those of a service that starts afterwards.
-pub(super) fn status_before_start(paths: &Paths) -> Result<ReportStatus> {
+/// Returns a status whose time separates earlier reports from those that are sent afterwards.
+pub(crate) fn settled_status(paths: &Paths) -> Result<ReportStatus> {
     sleep(SETTLING_TIME);
     let status = status(paths)?;
-    ensure!(!status.is_disabled, "the agent is disabled in Elpis, so no report would be stored; enable it");
     // The times are whole seconds, and the nodes' clocks differ slightly.
     sleep(Duration::from_millis(1500));
     Ok(status)
 }
 
 /// Waits until the database has a report from after the cluster time `since`.
-pub(super) fn wait_for_report(paths: &Paths, since: i64, timeout: Duration) -> Result<()> {
+pub(crate) fn wait_for_report(paths: &Paths, since: i64, timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;
     loop {
         sleep(POLL_INTERVAL);

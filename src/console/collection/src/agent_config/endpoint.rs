@@ -1,5 +1,6 @@
 //! The routes from which enrolled agents fetch their configuration and its files.
 
+use crate::updates::offers;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
@@ -27,11 +28,12 @@ fn bounded(status: ConfigStatus) -> ConfigStatus {
     ConfigStatus {
         received_sha256: status.received_sha256.map(|hash| limit(hash, SHA256_HEX_CHARS)),
         failure: status.failure.map(|failure| limit(failure, MAX_FAILURE_CHARS)),
+        updates: status.updates.map(offers::bounded),
         ..status
     }
 }
 
-/// Records the agent's status if it has changed, and offers a configuration that the agent has not received yet.
+/// Records the agent's status if it has changed, and offers a configuration that the agent has not received yet, or else an update.
 async fn offer(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
     let (name, status, now) = (agent.identity.name.as_str(), &bounded(agent.request.json()?), app.now());
     let mut row = agent.store().agent_config(name).await?;
@@ -47,9 +49,13 @@ async fn offer(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
         true => agent.store().encrypted_agent_config(name).await?,
         false => None,
     };
-    Ok(json_response(
-        &encrypted.map_or(ConfigOffer::Unchanged, |encrypted| ConfigOffer::Update { encrypted }),
-    ))
+    Ok(json_response(&match (encrypted, &status.updates) {
+        (Some(encrypted), _) => ConfigOffer::Update { encrypted },
+        (None, Some(updates)) => offers::for_agent(&app, &agent, updates)
+            .await?
+            .map_or(ConfigOffer::Unchanged, ConfigOffer::UpdateProgram),
+        (None, None) => ConfigOffer::Unchanged,
+    }))
 }
 
 async fn file(Path(sha256): Path<String>, agent: EnrolledAgent) -> ApiResult {

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Installs, enrolls and starts the Elpis agent or poller. Arguments, such as --name NAME, are passed to `elpis-agent setup`.
+# Installs, enrolls and starts the Elpis agent or poller. With --auto-update, it accepts updates from the cluster.
+# Other arguments, such as --name NAME, are passed to `elpis-agent setup`.
 set -eu
 
 product='@PRODUCT@'
@@ -79,12 +80,12 @@ provide_package() {
 }
 
 install_poller() {
-  [ $# = 0 ] || fail "this command takes no arguments; the settings are in /etc/elpis-poller/poller.conf"
+  [ $# = 0 ] || fail "this command takes only --auto-update; the settings are in /etc/elpis-poller/poller.conf"
   [ "$(uname -m)" = x86_64 ] || fail "there is no poller for $(uname -m); use an x86-64 machine"
   [ -e /etc/debian_version ] || fail "the package is for Debian; use the container image on this machine"
   format=deb package=elpis-poller-amd64.deb unproxied=''
   provide_package elpis-poller-setup
-  printf '%s\n' "$token" | elpis-poller-setup "$server"
+  printf '%s\n' "$token" | elpis-poller-setup ${auto_update:+--auto-update} "$server"
 }
 
 # Succeeds if an argument decides on the takeover. None of these existed before 0.4.0, and `setup` refuses them with $beside.
@@ -97,7 +98,21 @@ has_takeover_option() {
   return 1
 }
 
+# A takeover replaces the configuration, so this comes after it.
+allow_agent_updates() {
+  config=/etc/elpis-agent/agent.conf key=/usr/share/elpis-agent/update.key
+  [ -e $key ] || fail "the installed agent cannot update itself; install a newer package, and run the command again"
+  grep -q '^[[:space:]]*update_key[[:space:]]' $config || printf '\nupdate_key %s\n' $key >>$config
+  [ ! -d /run/systemd/system ] || systemctl try-restart elpis-agent
+  echo "The agent accepts signed updates from the cluster."
+}
+
 main() {
+  auto_update=
+  for argument in "$@"; do
+    shift
+    if [ "$argument" = --auto-update ]; then auto_update=yes; else set -- "$@" "$argument"; fi
+  done
   [ "$(uname -s)" = Linux ] || fail "this command is for Linux"
   [ "$(id -u)" = 0 ] || fail "the installation needs root; end the command with: | sudo sh"
   PATH=$PATH:/usr/sbin:/usr/bin:/sbin:/bin
@@ -111,6 +126,7 @@ main() {
   if elpis-agent help setup >/dev/null 2>&1; then
     [ -z "$beside" ] || has_takeover_option "$@" || set -- "$beside" "$@"
     printf '%s\n' "$token" | elpis-agent setup --server "$server" --pin "$pin" --token-file - "$@"
+    [ -z "$auto_update" ] || allow_agent_updates
     return
   fi
   # Version 0.3.0 has no `setup`.

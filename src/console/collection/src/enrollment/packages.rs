@@ -5,6 +5,8 @@ use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use elpis_agent_protocol::sha256_hex;
+use elpis_agent_protocol::update::MANIFEST_FILE;
+pub(super) use elpis_agent_protocol::update::PACKAGES_PREFIX as PREFIX;
 use elpis_api::enrollment::AgentPackage;
 use elpis_console_core::app::App;
 use elpis_console_core::http::error::ApiError;
@@ -16,7 +18,6 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-pub(super) const PREFIX: &str = "/agent/packages/";
 pub(super) const WINDOWS_PACKAGE: &str = "elpis-agent-windows-amd64.zip";
 pub(super) const POLLER_PACKAGE: &str = "elpis-poller-amd64.deb";
 /// The agent's packages.
@@ -29,6 +30,9 @@ const PACKAGES: [&str; 7] = [
     "elpis-agent-arm64.tar.gz",
     WINDOWS_PACKAGE,
 ];
+/// What hosts need to update themselves.
+const UPDATE_FILES: [&str; 4] =
+    [MANIFEST_FILE, "elpis-agent-amd64.bin", "elpis-agent-arm64.bin", "elpis-poller-amd64.bin"];
 
 /// Each package with the change time of its file. A reproducible build's modification time would not reveal an update.
 #[derive(Default)]
@@ -90,7 +94,7 @@ pub(super) async fn download(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
 ) -> Result<Response, ApiError> {
-    let packages = Vec::from_iter(PACKAGES.into_iter().chain([POLLER_PACKAGE]));
+    let packages = Vec::from_iter(PACKAGES.into_iter().chain([POLLER_PACKAGE]).chain(UPDATE_FILES));
     let Some(name) = packages.iter().find(|package| **package == name) else {
         return Err(ApiError::not_found(format!(
             "there is no such package; use one of {}",
@@ -102,5 +106,6 @@ pub(super) async fn download(
     let length = file.metadata().await.map_err(unreadable)?.len();
     let headers =
         [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, length.to_string())];
-    Ok((headers, Body::from_stream(tokio_util::io::ReaderStream::new(file))).into_response())
+    Ok((headers, Body::from_stream(tokio_util::io::ReaderStream::with_capacity(file, 64 << 10)))
+        .into_response())
 }

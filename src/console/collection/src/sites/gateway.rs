@@ -1,11 +1,13 @@
 //! The routes to which pollers connect, and the task that records their status.
 
 use super::session;
+use crate::updates::offers;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use base64::Engine;
+use elpis_agent_protocol::update::UpdateOffer;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::enrollment::agent_authorities;
 use elpis_console_core::auth::pollers::{self, EnrolledPoller};
@@ -39,6 +41,8 @@ pub(super) struct SessionConfig {
     pub(super) site_pollers: usize,
     /// `None` until it has been read.
     pub(super) cluster: Option<ClusterAccess>,
+    /// The update that is due.
+    pub(super) update: Option<UpdateOffer>,
 }
 
 /// The session of a poller. Dropping this ends it.
@@ -91,7 +95,7 @@ async fn connect(State(app): State<Arc<App>>, mut request: Request) -> ApiResult
     };
     let report = Arc::new(Mutex::new(PollerReport { id: poller.id, seen_at: 0, status }));
     let (config, changes) =
-        watch::channel(SessionConfig { site_pollers: poller.site_pollers, cluster: None });
+        watch::channel(SessionConfig { site_pollers: poller.site_pollers, cluster: None, update: None });
     let sessions = app.state::<Sessions>();
     let mut by_poller = sessions.by_poller.lock();
     if by_poller.get(&poller.id).is_some_and(|earlier| earlier.since.elapsed() < MIN_CONNECTION_INTERVAL) {
@@ -124,13 +128,23 @@ impl Sessions {
     }
 
     /// Ends the sessions of those `reported` pollers that are no longer `enrolled`, and updates the others.
-    fn update(&self, reported: &[PollerReport], enrolled: &HashMap<u32, i64>, cluster: &ClusterAccess) {
+    fn update(
+        &self,
+        reported: &[PollerReport],
+        enrolled: &HashMap<u32, i64>,
+        cluster: &ClusterAccess,
+        mut updates: HashMap<u32, UpdateOffer>,
+    ) {
         let mut by_poller = self.by_poller.lock();
         for PollerReport { id, .. } in reported {
             match (enrolled.get(id), by_poller.get(id)) {
                 (Some(site_pollers), Some(session)) => {
                     let site_pollers = usize::try_from(*site_pollers).unwrap_or(0);
-                    let next = SessionConfig { site_pollers, cluster: Some(cluster.clone()) };
+                    let next = SessionConfig {
+                        site_pollers,
+                        cluster: Some(cluster.clone()),
+                        update: updates.remove(id),
+                    };
                     session.config.send_if_modified(|config| std::mem::replace(config, next) != *config);
                 }
                 _ => drop(by_poller.remove(id)),
@@ -159,7 +173,8 @@ pub(super) async fn record_statuses(app: &Arc<App>, db: &SystemDb) {
                 let enrolled = HashMap::from_iter(save.await?);
                 let pins = pins.get(Box::pin(read_pins(app))).await?.clone();
                 let (servers, _) = crate::enrollment::servers(app);
-                sessions.update(reports, &enrolled, &ClusterAccess { servers, pins });
+                let updates = Box::pin(offers::for_pollers(app, &db.store, reports)).await?;
+                sessions.update(reports, &enrolled, &ClusterAccess { servers, pins }, updates);
                 Ok::<_, ApiError>(Next::Interval)
             };
             let result = step.await;

@@ -6,6 +6,8 @@ use super::receipts::{MAX_RESULTS, Receipts, TOO_MANY_RESULTS};
 use super::replay::Replay;
 use super::report_names::ReportNames;
 use super::traps;
+use crate::updates::offers;
+use elpis_agent_protocol::update::UpdateOffer;
 use elpis_console_core::app::App;
 use elpis_console_core::auth::pollers::EnrolledPoller;
 use elpis_monitor::MAX_SAMPLE_AGE_S;
@@ -49,6 +51,8 @@ const MAX_NOTE_BYTES: usize = 8 << 10;
 /// Maximum number of repeated checks in one message.
 const MAX_REPEATS: usize = 20_000;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+/// An offer is repeated, because its download may have failed.
+const OFFER_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_IN_PROGRESS: usize = 8_192;
 const MAX_DATAGRAM_BYTES: usize = 65_535;
 const MAX_VERSION_CHARS: usize = 40;
@@ -151,6 +155,8 @@ struct Session<'a> {
     /// The number of refused results that are not in the audit log yet.
     refused: usize,
     next_audit: Instant,
+    /// The update that is due, and when to offer it next.
+    update: Option<(UpdateOffer, Instant)>,
 }
 
 async fn serve(
@@ -197,6 +203,7 @@ async fn serve(
         last_request: 0,
         refused: 0,
         next_audit: Instant::now(),
+        update: None,
     };
     // The data servers must know from the start whether it is replaying.
     let Some((FromPoller::Heartbeat(heartbeat), _)) = heartbeat else {
@@ -233,7 +240,8 @@ async fn serve(
             }
             changed = config.changed() => {
                 changed.map_err(|_| "the poller has been revoked, or has connected again")?;
-                let SessionConfig { site_pollers, cluster } = config.borrow_and_update().clone();
+                let SessionConfig { site_pollers, cluster, update } = config.borrow_and_update().clone();
+                session.update = update.map(|offer| (offer, Instant::now()));
                 session.set_state(PollerState { site_pollers, ..session.state });
                 cluster.map_or(Ok(()), |cluster| outbox.send(&ToPoller::Cluster(cluster)))?;
             }
@@ -267,6 +275,10 @@ impl Session<'_> {
     fn tick(&mut self) -> Result<(), String> {
         self.connections.report_in_progress(&self.heartbeat.in_progress);
         self.audit_refusals();
+        if let Some((offer, due)) = self.update.as_mut().filter(|(_, due)| *due <= Instant::now()) {
+            *due = Instant::now() + OFFER_INTERVAL;
+            self.outbox.send(&ToPoller::Update(offer.clone()))?;
+        }
         if self.app.link.lease_guard().session_if_valid().is_some() {
             self.last_lease = Instant::now();
         } else if self.last_lease.elapsed() > MAX_OUTAGE {
@@ -317,7 +329,8 @@ impl Session<'_> {
         (status.checks, status.lag_s, status.delay_s) = (load.checks, load.lag_s, load.delay_s);
         (status.buffered_bytes, status.damaged_files) = (load.buffered_bytes, load.losses.damaged_files);
         (status.overflowed_results, status.mistimed_results) = (load.losses.overflow, load.losses.wrong_time);
-        status.lost_traps = load.losses.traps;
+        (status.lost_traps, status.updates) =
+            (load.losses.traps, heartbeat.updates.take().map(offers::bounded));
         heartbeat.in_progress.truncate(MAX_IN_PROGRESS);
         let sent_at_ms = heartbeat.sent_at_ms;
         (self.heartbeat, self.last_heartbeat) = (heartbeat, Instant::now());

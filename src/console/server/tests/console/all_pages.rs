@@ -19,6 +19,7 @@ const PAGES: &[&str] = &[
     "/agents/tokens/1",
     "/settings/agent-keys",
     "/agents/identities",
+    "/agents/versions",
     "/agents/identities/web-1/revoke",
     "/agents/pending",
     "/agents/pending/approve?id=held-1&id=held-2",

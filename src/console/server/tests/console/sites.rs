@@ -150,3 +150,52 @@ async fn adding_a_site_shows_a_command_that_gets_the_poller_from_the_pinned_serv
     ok(&world, "POST", "sites/b/token", Value::Null).await;
     assert!(download_script(command).await.starts_with("echo 'elpis-poller: its token has expired"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_customer_sees_and_updates_only_its_own_agents_and_pollers() {
+    let world = start().await;
+    let status = r#"{"version": "0.5.0", "updates": {}}"#;
+    for sql in [
+        format!(
+            "INSERT INTO tpoller (id_site, name, public_key, enrolled_at, status) SELECT id, name, name, 1, '{status}' FROM tsite"
+        ),
+        "INSERT INTO tagent_identity (agent_name, public_key, encryption_key, id_group, version) \
+         SELECT CONCAT('web-', name), name, name, id_group, '0.5.0' FROM tsite WHERE id_group>0"
+            .to_owned(),
+        format!(
+            "INSERT INTO tagent_config (agent_name, status) SELECT agent_name, '{status}' FROM tagent_identity"
+        ),
+    ] {
+        world.db.execute(&sql).await.unwrap();
+    }
+    std::fs::create_dir_all(world.dir.path().join("packages")).unwrap();
+    let manifest = "elpis-packages 1\nversion 90.0.0\nsignature unchecked\n";
+    std::fs::write(world.dir.path().join("packages/elpis-packages.manifest"), manifest).unwrap();
+    let states = |hosts: Value| {
+        let state =
+            |host: &Value| format!("{} {}", host["name"].as_str().unwrap(), host["state"].as_str().unwrap());
+        Vec::from_iter(hosts.as_array().unwrap().iter().map(state))
+    };
+    add_user(&world, "kim", "administrator", Some("A")).await;
+    let mut kim = Client::sign_in(&world, "kim", PASSWORD).await;
+    for (selection, status) in [
+        (json!({ "group": "B" }), 404),
+        (json!({ "site": "b" }), 404),
+        (json!({ "site": "hq" }), 404),
+        (json!({}), 400),
+        (json!({ "group": "A", "all": true }), 400),
+    ] {
+        assert_eq!(kim.call("POST", "agent-updates/start", selection).await.0, status);
+    }
+    assert_eq!(kim.call("POST", "agent-updates/start", json!({ "all": true })).await.1["hosts"], 2);
+    assert_eq!(states(kim.call("GET", "agent-updates", Value::Null).await.1), ["web-a pending", "a pending"]);
+
+    let mut web = WebClient::signed_in(&world).await;
+    let csrf = format!("csrf={}", input_value(&web.get("/agents/versions").await.text, "csrf"));
+    web.post("/agents/versions/start", &format!("{csrf}&site=hq")).await;
+    web.post("/agents/versions/cancel", &format!("{csrf}&group=A")).await;
+    assert_eq!(
+        states(ok(&world, "GET", "agent-updates", Value::Null).await),
+        ["a pending", "hq pending", "web-a outdated", "web-b outdated", "b outdated"]
+    );
+}

@@ -90,6 +90,11 @@ impl Runner {
         self.scheduler.len()
     }
 
+    /// Returns whether no check is running.
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty()
+    }
+
     /// Returns for how many milliseconds due checks have had to wait since the last call.
     pub fn take_lag_ms(&mut self, now_ms: i64) -> u64 {
         self.scheduler.take_lag_ms(now_ms)

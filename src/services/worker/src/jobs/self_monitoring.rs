@@ -38,6 +38,7 @@ mod sync_remotes;
 #[cfg(test)]
 mod tests;
 mod trap_servers;
+mod updates;
 
 use crate::{Job, JobResult, NodeContext, Requirements, RunContext, Schedule};
 use elpis_command_runner::Runner;

@@ -10,6 +10,7 @@ use crate::{
     Applied, AuditAction, AuditChange, Command, CommitError, Secret, Store, StoreError, Writer, boxed,
 };
 use async_trait::async_trait;
+use elpis_agent_protocol::update::UpdateStatus;
 use elpis_agent_protocol::{PublicKey, sha256_hex};
 use elpis_monitor::site::{poller_name, qualify};
 use serde::{Deserialize, Serialize};
@@ -68,6 +69,8 @@ pub struct PollerStatus {
     pub lost_traps: u64,
     /// Why its traps cannot be stored; empty = they can.
     pub trap_error: String,
+    /// The state of its updates; `None` = it does not update itself.
+    pub updates: Option<UpdateStatus>,
 }
 
 /// An enrolled poller. Times are Unix seconds.
@@ -147,7 +150,9 @@ impl Store {
         w: &Writer,
         reports: &[PollerReport],
     ) -> Result<Vec<(u32, i64)>, CommitError> {
-        let rows = reports.iter().map(|one| json!([one.id, one.seen_at, json!(one.status).to_string()]));
+        // A poller that is still introducing itself keeps its last status.
+        let rows = reports.iter().filter(|one| !one.status.version.is_empty());
+        let rows = rows.map(|one| json!([one.id, one.seen_at, json!(one.status).to_string()]));
         let rows = Value::from_iter(rows).to_string();
         Ok(fenced!(self, w, "recording the status of pollers", |c| {
             sqlx::query(SAVE_STATUSES).bind(&rows).execute(&mut *c).await?;

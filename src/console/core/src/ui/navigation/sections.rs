@@ -103,6 +103,7 @@ pub const SECTIONS: &[Section] = &[
                 link("/agents/pending", "Pending agents", mark("approve")).needs(AllGroups),
                 link("/agents/tokens", "Enrollment tokens", ""),
                 link("/agents/identities", "Identities", "enrolled revoke"),
+                link("/agents/versions", "Versions", mark("update agents pollers")),
                 link("/collections", "Collections", "files scripts").needs(AllGroups),
             ]),
             entry("Derived modules", &[

@@ -215,6 +215,9 @@ pub(crate) struct PollerOptions {
     /// Let the cluster's SSH, Telnet and VNC sessions reach the site's devices
     #[arg(long)]
     pub(crate) remote_sessions: bool,
+    /// Accept updates from the cluster that are signed with the public key in this file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) update_key: Option<PathBuf>,
 }
 
 /// Parses a console's address, also as a URL, into `HOST:PORT`.

@@ -1,10 +1,12 @@
-//! `elpis agent …`: enrollment tokens, identities and keys.
+//! `elpis agent …`: enrollment tokens, identities, keys and updates.
 
 use crate::commands::generated::Spec;
 use crate::commands::io::table::print_list;
 use crate::commands::io::time::format_utc;
 use crate::output;
 use elpis_api::enrollment::{AgentKeyStatus, CreatedEnrollmentToken};
+use elpis_api::updates::{HostVersion, OrderedUpdates};
+use elpis_monitor::format::count_of;
 use serde_json::json;
 
 pub(super) fn specs() -> Vec<Spec> {
@@ -41,6 +43,24 @@ pub(super) fn specs() -> Vec<Spec> {
             }),
         Spec::new("agent key activate")
             .message("the new keys are active; create a backup, and replace saved install commands"),
+        Spec::new("agent update list")
+            .parent("Show the versions of agents and pollers, and update them")
+            .table(
+                &["name", "program", "group", "site", "version", "state"],
+                "no agent or poller has reported its version",
+            )
+            .verify(|call, hosts: Vec<HostVersion>| {
+                for host in hosts.iter().filter(|one| !call.scope.json && !one.problem.is_empty()) {
+                    output::print_error(&output::sanitize(&format!("{}: {}", host.name, host.problem)));
+                }
+                Ok(())
+            }),
+        Spec::new("agent update start")
+            .example("--group Servers")
+            .says(|_, ordered: OrderedUpdates| describe_order(&ordered)),
+        Spec::new("agent update cancel")
+            .example("--site branch-1")
+            .says(|_, ordered: OrderedUpdates| format!("{} cancelled", count_of(ordered.hosts, "update"))),
     ]
 }
 
@@ -55,6 +75,20 @@ fn print_notes(created: &CreatedEnrollmentToken) {
         created.id,
         format_utc(created.expires_at)
     ));
+}
+
+fn describe_order(OrderedUpdates { version, hosts, manual }: &OrderedUpdates) -> String {
+    let started = match hosts {
+        0 => format!("no further host can be updated to version {version}"),
+        _ => format!(
+            "{} will update to version {version}; follow it with `elpis agent update list`",
+            count_of(*hosts, "host")
+        ),
+    };
+    match manual {
+        0 => started,
+        _ => format!("{started}\nleft out, because their own configuration does not allow updates: {manual}"),
+    }
 }
 
 fn describe_keys(status: &AgentKeyStatus) -> String {

@@ -4,8 +4,8 @@ use super::job_metrics::{BackupAge, Operations};
 use super::report::Report;
 use super::status::ClusterStatus;
 use super::{
-    discovery, export_targets, identity_providers, policies, remote_gateways, report_schedules, sites,
-    sync_remotes,
+    discovery, export_targets, identity_providers, policies, remote_gateways, report_schedules,
+    sites, sync_remotes, updates,
 };
 use crate::RunContext;
 use elpis_monitor::alert::Condition;
@@ -15,6 +15,7 @@ use elpis_store::identity_providers::ProviderState;
 use elpis_store::policies::PolicyHealth;
 use elpis_store::report_schedules::planning::ScheduleHealth;
 use elpis_store::sites::SiteRow;
+use elpis_store::updates::Host;
 use elpis_store::{Store, StoreError, SyncRemoteRow};
 use elpis_tasks::{Cached, Tasks};
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ pub(super) struct FeatureMonitor {
     providers: Cached<Vec<ProviderState>>,
     report_schedules: Cached<Vec<ScheduleHealth>>,
     is_remote_enabled: Cached<bool>,
+    open_updates: Cached<Vec<Host>>,
 }
 
 impl FeatureMonitor {
@@ -47,6 +49,7 @@ impl FeatureMonitor {
             providers: tasks.cached(),
             report_schedules: tasks.cached(),
             is_remote_enabled: tasks.cached(),
+            open_updates: tasks.cached(),
         }
     }
 
@@ -63,6 +66,7 @@ impl FeatureMonitor {
         let needs_counts = rows.iter().any(|row| sites::lacks_poller(row, now));
         let agents = if needs_counts { store.site_agent_counts().await? } else { HashMap::new() };
         sites::measure(report, rows, &agents);
+        updates::measure(report, self.open_updates.get_while(store.open_updates(), Vec::is_empty).await?);
         sync_remotes::measure(
             report,
             self.sync_remotes.get_while(store.sync_remotes(), Vec::is_empty).await?,

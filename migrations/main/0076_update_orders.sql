@@ -1,0 +1,9 @@
+-- An operator's order to update an agent or a poller: the version, and when it was given.
+
+ALTER TABLE tagent_identity
+  ADD COLUMN IF NOT EXISTS update_version VARCHAR(64) NOT NULL DEFAULT '',
+  ADD COLUMN IF NOT EXISTS update_ordered_at BIGINT NOT NULL DEFAULT 0;
+
+ALTER TABLE tpoller
+  ADD COLUMN IF NOT EXISTS update_version VARCHAR(64) NOT NULL DEFAULT '',
+  ADD COLUMN IF NOT EXISTS update_ordered_at BIGINT NOT NULL DEFAULT 0;

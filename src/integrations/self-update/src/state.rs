@@ -1,0 +1,118 @@
+//! The state file, and the decisions that need only its content.
+
+use crate::{Level, Updater};
+use elpis_agent_protocol::update::{MAX_FAILURE_CHARS, Manifest, UpdateStatus};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+
+const STATE_FILE: &str = "state.json";
+/// An update is rolled back after this many crashes, each within [`CRASH_INTERVAL_S`] of its start.
+pub(crate) const MAX_CRASHES: u32 = 3;
+const CRASH_INTERVAL_S: u64 = 600;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct State {
+    /// The manifests of the last two updates that have passed their trial, oldest first.
+    pub(crate) adopted: Vec<String>,
+    /// The manifest of an update that is ready for its trial.
+    pub(crate) candidate: Option<String>,
+    pub(crate) status: UpdateStatus,
+    pub(crate) failed_downloads: u32,
+    /// The number of recent starts of the newest update that were followed by no orderly exit.
+    pub(crate) unfinished_starts: u32,
+    /// The time of the last one, in Unix seconds.
+    pub(crate) last_start: u64,
+}
+
+impl State {
+    pub(crate) fn adopt(&mut self, manifest: String) {
+        self.adopted.drain(..self.adopted.len().saturating_sub(1));
+        self.adopted.push(manifest);
+        self.unfinished_starts = 0;
+    }
+
+    /// Counts a start of the newest update, unless that has crashed too often. Returns whether it may start.
+    pub(crate) fn count_start(&mut self, now: u64) -> bool {
+        if now.abs_diff(self.last_start) > CRASH_INTERVAL_S {
+            self.unfinished_starts = 0;
+        }
+        (self.unfinished_starts, self.last_start) = (self.unfinished_starts.saturating_add(1), now);
+        self.unfinished_starts <= MAX_CRASHES
+    }
+}
+
+impl Updater {
+    /// Reads the state. Without a readable one, the installed version runs, and the cluster offers the update again.
+    pub(crate) fn load(&self) -> State {
+        let read = fs::read(self.directory.join(STATE_FILE));
+        read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).unwrap_or_else(|error: io::Error| {
+            match error.kind() {
+                ErrorKind::NotFound => State::default(),
+                _ => {
+                    let failure =
+                        format!("cannot read {STATE_FILE} in {}: {error}", self.directory.display());
+                    State { status: UpdateStatus { order: 0, failure: Some(failure) }, ..State::default() }
+                }
+            }
+        })
+    }
+
+    /// Returns whether the state was saved.
+    pub(crate) fn save(&self, state: &State) -> bool {
+        let path = self.directory.join(STATE_FILE);
+        let replace = || -> io::Result<()> {
+            let partial = path.with_added_extension("partial");
+            fs::create_dir_all(&self.directory)?;
+            let mut file = File::create(&partial)?;
+            file.write_all(&serde_json::to_vec(state)?)?;
+            file.sync_all()?;
+            fs::rename(partial, &path)
+        };
+        let log = |error: &io::Error| {
+            (self.log)(
+                Level::Error,
+                &format!("cannot write {}: {error}; check the free disk space", path.display()),
+            );
+        };
+        replace().inspect_err(log).is_ok()
+    }
+
+    pub(crate) fn fail(&self, state: &mut State, reason: &str) {
+        (self.log)(Level::Error, reason);
+        state.status.failure = Some(reason.chars().take(MAX_FAILURE_CHARS).collect());
+    }
+
+    /// Deletes the programs that the state does not refer to.
+    pub(crate) fn prune(&self, state: &State) {
+        let manifests =
+            state.adopted.iter().chain(&state.candidate).filter_map(|text| Manifest::parse(text).ok());
+        let kept = Vec::from_iter(manifests.map(|manifest| self.directory.join(manifest.version)));
+        let paths = fs::read_dir(&self.directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        for path in paths.filter(|path| path.is_dir() && !kept.contains(path)) {
+            if let Err(error) = fs::remove_dir_all(&path) {
+                (self.log)(Level::Error, &format!("cannot delete {}: {error}", path.display()));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_crashes_in_quick_succession_end_an_update() {
+        let mut state = State::default();
+        assert!((1..=10).all(|day| state.count_start(day * 86_400)));
+        assert_eq!([10, 20, 30].map(|seconds| state.count_start(864_000 + seconds)), [true, true, false]);
+    }
+
+    #[test]
+    fn keeps_one_previous_update() {
+        let mut state = State::default();
+        ["a", "b", "c"].into_iter().for_each(|manifest| state.adopt(manifest.to_owned()));
+        assert_eq!(state.adopted, ["b", "c"]);
+    }
+}
