@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 pub(super) fn summarize(nodes: &mut [NodeStatus]) {
     let reported =
         nodes.iter().flat_map(|node| metrics_of(&node.service_health, Role::DataServer).unreachable);
-    let unreachable = UnreachableTargets::merge(reported);
+    // The others are pollers.
+    let unreachable =
+        UnreachableTargets::merge(reported.filter(|one| nodes.iter().any(|node| node.name == one.node)));
     for node in nodes.iter_mut().filter(|node| node.state != "down") {
         // The last metrics of a hung service are not its current work.
         let [network, data] = [Role::NetworkServer, Role::DataServer].map(|role| {

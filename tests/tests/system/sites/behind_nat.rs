@@ -267,3 +267,24 @@ fn two_sites_with_the_same_addresses_are_monitored_separately() {
         buffers_traps_and_reports(&dev, &mut sites);
     });
 }
+
+#[test]
+fn a_poller_that_reaches_no_target_is_a_problem_although_another_covers_for_it() {
+    run_in_central_network(|_| {
+        let dev = DevCluster::up(&["--nodes", "1"]);
+        let _site = Site::start(&dev, "north", 0);
+        // This one is in the cluster's network, from which the device cannot be reached.
+        let mut command = Command::new(program());
+        command.args(["poller", "--server", &dev.address("CONSOLE", "n1")]).env("NO_PROXY", "*");
+        let token = dev.json(&["site", "token", "north"]);
+        let _blind = Poller::spawn(&dev, command, token["token"].as_str().unwrap(), "blind");
+        let check = format!("tcp {DEVICE}:8000 timeout 1");
+        for agent in (1..=super::AGENT_COUNT).map(|number| format!("web-{number}")) {
+            dev.run(&["check", "add", &check, "--site", "north", "--agent", &agent, "--interval", "2"]);
+        }
+        dev.wait_for_json("it is the only problem of the site", TIMEOUT, &["problem", "list"], |problems| {
+            let problems = problems.to_string();
+            problems.contains("Poller blind@north: reachability") && !problems.contains("web-")
+        });
+    });
+}

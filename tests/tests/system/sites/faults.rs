@@ -3,7 +3,8 @@
 use super::*;
 use crate::support::dev::program;
 use crate::support::network::run;
-use elpis_test_devices::free_port;
+use elpis_test_devices::{free_address, free_port};
+use std::net::TcpListener;
 use std::process::Command;
 
 #[test]
@@ -12,12 +13,23 @@ fn the_results_of_a_poller_that_returns_late_enter_the_history() {
     let (dev, target) = (DevCluster::up(&["--nodes", "1"]), Target::start());
     let (token, links) = (add_site(&dev, "branch"), [Link::start(), Link::start()]);
     add_checks(&dev, "branch", &target, AGENT_COUNT);
+    // In the outage, this port refuses connections, and the exporter's value is 0.
+    let (listener, exporter) = (TcpListener::bind(free_address()).unwrap(), target.exporter());
+    let address = listener.local_addr().unwrap();
+    for number in 1..=AGENT_COUNT {
+        for (name, check) in [("port", format!("tcp {address}")), ("exporter", exporter.clone())] {
+            let agent = format!("branch-{number}");
+            dev.run(&["check", "add", &check, "--agent", &agent, "--name", name, "--interval", INTERVAL_S]);
+        }
+    }
     let _pollers =
         [Poller::start(&dev, &links[0], &token, "first"), Poller::start(&dev, &links[1], &token, "second")];
     wait_for_runners(&dev, "branch", &["first", "second"]);
     target.serve(&dev, true, 2 * AGENT_COUNT);
     links.iter().for_each(Link::cut);
+    drop(listener);
     target.serve(&dev, false, 4 * AGENT_COUNT);
+    let _listener = TcpListener::bind(address).unwrap();
     target.serve(&dev, true, AGENT_COUNT);
     links[0].restore();
     wait_for_runners(&dev, "branch", &["first"]);
@@ -30,6 +42,11 @@ fn the_results_of_a_poller_that_returns_late_enter_the_history() {
     links[1].restore();
     dev.wait_until("all checks have the outage", TIMEOUT, || in_samples() == AGENT_COUNT as i64);
     assert_eq!(with_outage("tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
+    let others = "SELECT COUNT(DISTINCT id_agent_module) FROM tagent_data JOIN tagent_module m USING (id_agent_module) \
+        WHERE (m.name='port' OR m.name LIKE 'exporter:%') AND data=0";
+    dev.wait_until("refused connections and series have it too", TIMEOUT, || {
+        dev.count(others) == 2 * AGENT_COUNT as i64
+    });
     wait_for_runners(&dev, "branch", &["first", "second"]);
 }
 

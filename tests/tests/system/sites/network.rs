@@ -45,6 +45,20 @@ impl Target {
         format!("tcp 127.0.0.1:{} expect OK", self.port)
     }
 
+    /// Starts an exporter whose only value is 0 while the service is broken, and returns its check.
+    pub(super) fn exporter(&self) -> String {
+        let is_broken = self.is_broken.clone();
+        let port = serve(move |mut stream| {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let value = u8::from(!is_broken.load(SeqCst));
+            drop(write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 8\r\n\r\ndepth {value}\n"
+            ));
+        });
+        format!("metrics 127.0.0.1:{port} select depth")
+    }
+
     /// Breaks or repairs the service, and waits until it has sent this many responses since.
     pub(super) fn serve(&self, dev: &DevCluster, is_ok: bool, count: usize) {
         self.is_broken.store(!is_ok, SeqCst);

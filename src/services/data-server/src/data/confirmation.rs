@@ -16,6 +16,7 @@ use elpis_cluster_core::reachability::{
 use elpis_monitor::check::confirmation::{NetworkFailure, max_duration, may_repeat};
 use elpis_monitor::check::failure::{add_confirming_nodes, confirming_nodes};
 use elpis_monitor::format::ellipsize;
+use elpis_monitor::site::site_of;
 use elpis_monitor::{
     AgentId, Check, MissingData, ModuleId, ModuleType, Reading, Status, ValueKind, effective_interval,
     process_polled,
@@ -28,6 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_DELIVERY_DELAY_S: i64 = 30;
 /// Minimum time between log messages about failures that are not recorded.
 const LOG_INTERVAL_MS: i64 = 10_000;
+
+/// Maximum number of pollers whose unreachable targets a data server publishes. The rest of the list is for nodes.
+const MAX_UNREACHABLE_POLLERS: usize = 16;
 
 /// A result that may have to wait.
 #[derive(Debug)]
@@ -166,6 +170,13 @@ fn repeat_request(cache: &AgentCache, module: ModuleId, id: u64) -> Option<Repea
     let mut assignment = assignment(agent, cached)?;
     limit_attempts(assignment.module_type, &mut assignment.check);
     Some(RepeatRequest { id, shard: agent.shard, address: agent.agent.address.clone(), assignment })
+}
+
+/// Like [`UnreachableTargets::merge`], but many pollers cannot displace a node.
+fn merge_nodes_first(entries: impl Iterator<Item = UnreachableTargets>) -> Vec<UnreachableTargets> {
+    let (nodes, pollers): (Vec<_>, Vec<_>) = entries.partition(|entry| site_of(&entry.node).is_empty());
+    let pollers = UnreachableTargets::merge(pollers).into_iter().take(MAX_UNREACHABLE_POLLERS);
+    UnreachableTargets::merge(nodes).into_iter().chain(pollers).collect()
 }
 
 impl Checks {
@@ -323,8 +334,7 @@ impl Checks {
         let Confirmations { state, last_errors, .. } = &mut self.confirmations;
         last_errors.retain(|check, _| state.is_watching(*check));
         let unreachable = self.confirmations.state.unreachable().filter_map(|(node, check)| {
-            let (agent, cached) =
-                eval.cache.module(ModuleId(check)).filter(|(agent, _)| agent.site.is_empty())?;
+            let (agent, cached) = eval.cache.module(ModuleId(check))?;
             let target = losses::host(&agent.agent, &cached.settings);
             let interval_s = effective_interval(&agent.agent, &cached.settings);
             Some(UnreachableTargets {
@@ -335,8 +345,8 @@ impl Checks {
             })
         });
         let mut by_lane = eval.env.server.unreachable.lock();
-        by_lane.insert(eval.env.number, UnreachableTargets::merge(unreachable));
-        let merged = UnreachableTargets::merge(by_lane.values().flatten().cloned());
+        by_lane.insert(eval.env.number, merge_nodes_first(unreachable));
+        let merged = merge_nodes_first(by_lane.values().flatten().cloned());
         eval.env.server.link.progress().update_metrics(|metrics| metrics.unreachable = merged);
     }
 }

@@ -9,6 +9,7 @@ mod room;
 use super::auto_create::{PendingCreate, PendingCreates};
 use super::convert::ReportHeader;
 use super::evaluation::Evaluation;
+use super::late_samples::track_sample;
 use super::limits::{self, modules_allowed};
 use super::poison::check_result_key;
 use crate::agent_cache::CachedAgent;
@@ -254,6 +255,10 @@ impl Evaluation {
                 bridge_skipped_runs(&mut cached.state, check.interval_s, stretched_s, unknown_interval);
                 let batch = &mut self.batches.open.builder;
                 for outcome in confirmed.into_iter().chain([outcome]) {
+                    // Only a poller's results can arrive late, and then fill a gap.
+                    if let Some(cached) = agent.modules.get_mut(index).filter(|_| !agent.site.is_empty()) {
+                        track_sample(&agent.agent, cached, &outcome, ctx.now, batch);
+                    }
                     self.alerts.apply_outcome(agent, (index, module), outcome, (&ctx, now_ms), batch);
                 }
                 batch.record_derived_samples(id);
@@ -261,6 +266,34 @@ impl Evaluation {
         }
         Some(missing)
     }
+}
+
+/// Returns the further values of a late result, for the modules that have had a value since.
+pub(super) fn late_readings(
+    agent: &CachedAgent,
+    check: &Module,
+    details: &CheckDetails,
+    slot: i64,
+) -> Vec<(ModuleId, Reading)> {
+    let values = FurtherValue::all(details.clone());
+    let labels = values.iter().map(FurtherValue::label);
+    let indexes = find_modules(&agent.modules, |cached| &cached.settings.name, &check.name, labels);
+    let reading = |(value, index): (FurtherValue, Option<usize>)| {
+        let cached = agent.modules.get(index?)?;
+        let raw = match value {
+            FurtherValue::Plugin(metric) => in_module_unit(&cached.settings, metric.value, &metric.unit),
+            FurtherValue::Series(Series { value: Some(value), traits, .. })
+                if value.is_finite() && !traits.is_unmet =>
+            {
+                value.to_string()
+            }
+            FurtherValue::Series(_) | FurtherValue::Push(..) => return None,
+        };
+        let is_late =
+            !cached.settings.disabled && cached.settings.is_reported() && slot < cached.state.timestamp;
+        is_late.then_some((cached.id, Reading { time: slot, raw, given_status: None }))
+    };
+    values.into_iter().zip(indexes).filter_map(reading).collect()
 }
 
 /// Returns the index of each label's module. Names ignore case, but nearly all match exactly, and most in the order in which

@@ -5,9 +5,10 @@ use super::convert::ReportHeader;
 use super::evaluation::Evaluation;
 use super::incoming::{Forwarded, IncomingReport, Origin};
 use super::late_samples::merge_late_sample;
+use super::metrics::late_readings;
 use super::reports::{ReportOutcome, Reports};
 use super::sources::{DeliveredCheck, Receipt};
-use elpis_monitor::site::forwarded_name;
+use elpis_monitor::site::{forwarded_name, site_of};
 use elpis_monitor::trap::CATCH_ALL_AGENT;
 use elpis_monitor::{AgentId, ModuleId, Reading, Remark};
 use std::collections::BTreeMap;
@@ -40,18 +41,21 @@ pub(super) fn take_overtaken_results(
     receipt: &Receipt,
 ) -> Vec<IncomingReport> {
     let mut by_agent: BTreeMap<&str, Vec<(ModuleId, Reading)>> = BTreeMap::new();
-    checks.retain(|(result, details, failure)| {
+    checks.retain(|(result, details, _)| {
         let (Some((agent, module)), Ok(raw)) = (eval.cache.module(result.module), &result.found) else {
             return true;
         };
         let [before, after] = module.report_state.gaps.last_gap() else { return true };
         let is_in_gap = (before.sample.time + 1..after.sample.time).contains(&result.slot);
-        // A network failure may be the poller's own, and nobody can confirm it any more.
-        if is_in_gap && failure.is_none() && module.settings.is_polled() {
+        // There is a gap only if no poller was in contact, so a network failure counts as it does in any other replay.
+        if is_in_gap && module.settings.is_polled() {
             let given_status =
                 details.as_ref().and_then(|details| module.to_module().reported_status(details.status, raw));
             let reading = Reading { time: result.slot, raw: raw.clone(), given_status };
-            by_agent.entry(&agent.agent.name).or_default().push((result.module, reading));
+            let further = details
+                .iter()
+                .flat_map(|details| late_readings(agent, &module.settings, details, result.slot));
+            by_agent.entry(&agent.agent.name).or_default().extend(further.chain([(result.module, reading)]));
         }
         !is_in_gap
     });
@@ -80,10 +84,11 @@ pub(super) fn confine(header: &mut ReportHeader, Forwarded { site, agent }: &For
 }
 
 /// Returns whether a poller has forwarded a report for an agent that is outside its site. The poller's gateway has chosen the
-/// name, so an unknown one either ends with the site or is that of an agent which has just been added to it.
+/// name. Unless that ends with the site, the gateway has just found the agent there, which the cache may not know yet.
 pub(super) fn is_foreign(eval: &Evaluation, report: &IncomingReport) -> bool {
     report.forwarded.as_deref().is_some_and(|Forwarded { site, agent }| {
-        agent == CATCH_ALL_AGENT || eval.agent_named(agent).is_some_and(|cached| cached.site != *site)
+        let is_elsewhere = eval.agent_named(agent).is_some_and(|cached| cached.site != *site);
+        agent == CATCH_ALL_AGENT || (is_elsewhere && site_of(agent) == site)
     })
 }
 

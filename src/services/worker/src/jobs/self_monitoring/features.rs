@@ -4,7 +4,7 @@ use super::job_metrics::{BackupAge, Operations};
 use super::report::Report;
 use super::status::ClusterStatus;
 use super::{
-    discovery, export_targets, identity_providers, policies, remote_gateways, report_schedules,
+    discovery, export_targets, identity_providers, policies, reachability, remote_gateways, report_schedules,
     sites, sync_remotes, updates,
 };
 use crate::RunContext;
@@ -66,6 +66,7 @@ impl FeatureMonitor {
         let needs_counts = rows.iter().any(|row| sites::lacks_poller(row, now));
         let agents = if needs_counts { store.site_agent_counts().await? } else { HashMap::new() };
         sites::measure(report, rows, &agents);
+        reachability::measure_pollers(report, status, rows);
         updates::measure(report, self.open_updates.get_while(store.open_updates(), Vec::is_empty).await?);
         sync_remotes::measure(
             report,

@@ -1,4 +1,4 @@
-//! The module that reports a node which cannot reach targets that other nodes reach. Performs no I/O.
+//! The module that reports a node or a poller which cannot reach targets that others reach. Performs no I/O.
 //!
 //! Data servers know this only in memory. After a restart or a shard move, their silence is therefore no recovery until
 //! the affected checks have run again.
@@ -6,8 +6,10 @@
 use super::report::{Report, boolean};
 use super::status::ClusterStatus;
 use elpis_monitor::self_monitoring::node_module;
-use elpis_node_api::Role;
+use elpis_monitor::site::qualify;
 use elpis_node_api::cluster_status::NodeStatus;
+use elpis_node_api::{Role, UnreachableTargets};
+use elpis_store::sites::SiteRow;
 
 /// Seconds after a restart or a change of ownership in which findings may still disappear because of it.
 const SETTLE_S: i64 = 20;
@@ -25,7 +27,12 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus) -> bool {
     let mut has_new_failure = false;
     for node in status.nodes.iter().filter(|node| node.is_online() && node.runs(Role::NetworkServer)) {
         let name = format!("{}: reachability", node_module(&node.name));
-        let error = failure(report, &name, node, is_settled);
+        let error = failure(
+            report,
+            &name,
+            (&node.name, node.checks.unwrap_or(0), node.unreachable.as_ref()),
+            is_settled,
+        );
         if can_compare || error.is_some() {
             let was_critical = report.previous_timer(&name).is_some();
             let definition = boolean(name, "Whether the node reaches the targets that other nodes reach");
@@ -36,6 +43,39 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus) -> bool {
         }
     }
     has_new_failure
+}
+
+/// Adds a module for each poller that cannot reach targets which another of its site reaches, until it has recovered.
+pub(super) fn measure_pollers(report: &mut Report<'_>, status: &ClusterStatus, sites: &[SiteRow]) {
+    let is_settled = is_settled(report, status);
+    let health = status.nodes.iter().filter_map(|node| node.health(Role::DataServer));
+    let reported = Vec::from_iter(health.flat_map(|health| &health.metrics.unreachable));
+    for SiteRow { site, pollers, .. } in sites {
+        for poller in pollers {
+            let (name, module) = (
+                qualify(&poller.name, &site.name),
+                format!("Poller {}@{}: reachability", poller.name, site.name),
+            );
+            let targets =
+                UnreachableTargets::merge(reported.iter().copied().filter(|one| one.node == name).cloned())
+                    .pop();
+            let error = failure(report, &module, (&name, poller.status.checks, targets.as_ref()), is_settled);
+            let error = match (error, targets) {
+                (Some(_), Some(UnreachableTargets { targets, .. })) => Some(format!(
+                    "The poller cannot reach targets such as {}, so others run those checks; repair its routes, firewall rules or DNS",
+                    targets.join(", ")
+                )),
+                (error, _) => error,
+            };
+            if error.is_some() || report.open_status(&module).is_some() {
+                let definition = boolean(
+                    module,
+                    "Whether the poller reaches the targets that its site's other pollers reach",
+                );
+                report.add_check(definition, error, 0, false);
+            }
+        }
+    }
 }
 
 /// Returns whether nothing has happened recently that makes data servers forget their findings.
@@ -52,10 +92,15 @@ fn is_settled(report: &mut Report<'_>, status: &ClusterStatus) -> bool {
         && report.duration_s(&ownership) >= SETTLE_S
 }
 
-/// Describes the node's failure, unless it has none or has recovered.
-fn failure(report: &mut Report<'_>, module: &str, node: &NodeStatus, is_settled: bool) -> Option<String> {
+/// Describes the failure of a node or a poller that runs so many `checks`, unless it has none or has recovered.
+fn failure(
+    report: &mut Report<'_>,
+    module: &str,
+    (name, checks, unreachable): (&str, u32, Option<&UnreachableTargets>),
+    is_settled: bool,
+) -> Option<String> {
     let (limit, forgotten) = (format!("{module} limit"), format!("{module} forgotten"));
-    if let Some(targets) = &node.unreachable {
+    if let Some(targets) = unreachable {
         report.timers.insert(limit, REDISCOVERY_RUNS * i64::from(targets.interval_s) + REDISCOVERY_MARGIN_S);
         return Some(targets.to_string());
     }
@@ -64,7 +109,7 @@ fn failure(report: &mut Report<'_>, module: &str, node: &NodeStatus, is_settled:
     if is_settled && report.previous_timer(&forgotten).is_none() {
         return None;
     }
-    if node.checks.unwrap_or(0) == 0 && report.duration_s(&format!("{module} idle")) < MAX_IDLE_S {
+    if checks == 0 && report.duration_s(&format!("{module} idle")) < MAX_IDLE_S {
         // The wait begins when the node has checks again.
         report.timers.insert(forgotten, report.now);
     } else if report.duration_s(&forgotten) >= limit_s {
@@ -72,8 +117,7 @@ fn failure(report: &mut Report<'_>, module: &str, node: &NodeStatus, is_settled:
     }
     report.keep_timer(&limit);
     Some(format!(
-        "{} could not reach some targets before a restart or a change in the cluster. The next runs of their checks will \
-         show whether it has recovered",
-        node.name
+        "{name} could not reach some targets before a restart or a change in the cluster. The next runs of their checks will \
+         show whether it has recovered"
     ))
 }
