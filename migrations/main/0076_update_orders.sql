@@ -7,3 +7,6 @@ ALTER TABLE tagent_identity
 ALTER TABLE tpoller
   ADD COLUMN IF NOT EXISTS update_version VARCHAR(64) NOT NULL DEFAULT '',
   ADD COLUMN IF NOT EXISTS update_ordered_at BIGINT NOT NULL DEFAULT 0;
+
+-- Self-monitoring keeps timers for each site and poller.
+ALTER TABLE tjob_memory MODIFY value MEDIUMTEXT NOT NULL;

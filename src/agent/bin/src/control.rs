@@ -11,7 +11,8 @@ use crate::remote::RemoteStore;
 use crate::run::Event;
 use anyhow::{Result, bail, ensure};
 use elpis_agent_config::Server;
-use elpis_agent_protocol::messages::{CONFIG_PATH, ConfigOffer, ConfigStatus, FILES_PREFIX};
+use elpis_agent_protocol::ProtocolError;
+use elpis_agent_protocol::messages::{CONFIG_PATH, ConfigOffer, ConfigStatus, FILES_PREFIX, ReportStatus};
 use elpis_agent_protocol::remote_config::{CollectionFile, EXTENSION, MAX_ENCRYPTED_BYTES};
 use elpis_agent_protocol::update::UpdateOffer;
 use elpis_self_update::Updater;
@@ -28,6 +29,11 @@ const CHECK_IN_RETRY_DELAY: Duration = Duration::from_secs(300);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// Failed polls in a row after which "Agent errors" lists the failure. Fewer are normal in a failover.
 const MAX_FAILED_POLLS: u32 = 3;
+
+/// The number of recent polls after another process's that reveals a copy of this agent. One follows every restart, and another
+/// may follow a restore of the cluster.
+const MAX_INTERLEAVED_POLLS: u32 = 3;
+const CLONED: &str = "another machine uses this agent's identity, so their values are mixed; delete the state directory of the copy, and enroll it under its own name";
 
 #[derive(Default)]
 struct State {
@@ -52,6 +58,9 @@ struct State {
     updater: Option<Updater>,
     update_offer: Option<UpdateOffer>,
     is_update_ready: bool,
+    instance: Option<u32>,
+    /// A bit for each of the last polls, which is set if another process had polled before it.
+    interleaved_polls: u16,
 }
 
 /// A handle to the state that the main loop and the control thread share.
@@ -138,12 +147,15 @@ impl Control {
             .into_iter()
             .chain(poll_error)
             .map(|reason| format!("remote configuration: {reason}"))
+            .chain((state.interleaved_polls.count_ones() >= MAX_INTERLEAVED_POLLS).then(|| CLONED.to_owned()))
             .collect()
     }
 
     /// Starts the thread, which sends an event whenever the agent must restart its modules or senders.
     pub(crate) fn spawn(&self, events: SyncSender<Event>) -> Result<()> {
-        let control = self.clone();
+        let (control, mut instance) = (self.clone(), [0; 4]);
+        aws_lc_rs::rand::fill(&mut instance).map_err(ProtocolError::from)?;
+        self.lock().instance = Some(u32::from_le_bytes(instance));
         std::thread::Builder::new().name("control".to_owned()).spawn(move || {
             loop {
                 control.lock().is_woken = false;
@@ -183,18 +195,28 @@ impl Control {
             download.verify().map_err(anyhow::Error::msg)
         });
         let is_ready = updater.finish(download, result.map(drop).map_err(|error| format!("{error:#}")));
-        self.lock().is_update_ready = is_ready;
+        self.lock().is_update_ready |= is_ready;
     }
 
-    /// Returns the updater if an update waits for its trial.
-    pub(crate) fn ready_update(&self) -> Option<Updater> {
-        let state = self.lock();
-        state.updater.clone().filter(|_| state.is_update_ready)
+    /// Returns whether an update waits for its trial.
+    pub(crate) fn is_update_ready(&self) -> bool {
+        self.lock().is_update_ready
+    }
+
+    /// Returns the updater with which to try that update, unless updates have been turned off.
+    pub(crate) fn take_update(&self) -> Option<Updater> {
+        let mut state = self.lock();
+        state.is_update_ready = false;
+        state.updater.clone()
+    }
+
+    pub(crate) fn report_status(&self) -> Result<ReportStatus> {
+        Ok(self.call_console(|client| client.report_status())?.1)
     }
 
     fn status(&self, state: &State) -> ConfigStatus {
         let updates = state.updater.as_ref().map(Updater::status);
-        ConfigStatus { updates, ..self.remote.status(state.is_remote_allowed) }
+        ConfigStatus { updates, instance: state.instance, ..self.remote.status(state.is_remote_allowed) }
     }
 
     /// Sends the status if it differs from the one that a console has received.
@@ -250,9 +272,15 @@ impl Control {
     fn exchange_status(&self) -> Result<(Endpoint, Option<Vec<u8>>)> {
         let status = self.status(&self.lock());
         let result = self.call_console(|client| client.post(CONFIG_PATH, &status));
-        self.lock().sent_status = result.is_ok().then_some(status);
+        let mut state = self.lock();
+        state.sent_status = result.is_ok().then_some(status);
+        if let Ok((_, offer)) = &result {
+            state.interleaved_polls =
+                state.interleaved_polls << 1 | u16::from(*offer == ConfigOffer::OtherInstance);
+        }
+        drop(state);
         result.map(|(console, offer)| match offer {
-            ConfigOffer::Unchanged => (console, None),
+            ConfigOffer::Unchanged | ConfigOffer::OtherInstance => (console, None),
             ConfigOffer::Update { encrypted } => (console, Some(encrypted.into_bytes())),
             ConfigOffer::UpdateProgram(offer) => {
                 self.lock().update_offer = Some(offer);

@@ -90,6 +90,17 @@ pub(crate) fn lock_state_dir(dir: &Path) -> Result<File> {
     }
 }
 
+/// Lets SIGTERM and SIGINT end the process, and its trial of an update with it. After a restart for one, they are still blocked.
+pub(crate) fn allow_stop_during_trial() {
+    let signal = elpis_self_update::is_on_trial().then_some(rustix::process::Signal::TERM);
+    let unblocked =
+        SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]).thread_unblock().map_err(std::io::Error::from);
+    if let Err(error) = unblocked.and_then(|()| Ok(rustix::process::set_parent_process_death_signal(signal)?))
+    {
+        log::warn(format!("a stop may wait for the trial of an update: {error}"));
+    }
+}
+
 /// Handles signals in a thread, and sends an event for each SIGHUP. SIGTERM and SIGINT end the running
 /// commands and the process at once, with `exit_code`. Undelivered reports are already in the buffer.
 pub(crate) fn handle_signals(exit_code: i32, events: SyncSender<Event>) -> Result<()> {

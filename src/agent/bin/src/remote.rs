@@ -113,7 +113,7 @@ impl RemoteStore {
             running_version: running.map(|config| config.version),
             received_sha256: state.received_sha256.clone(),
             failure: state.failure.clone().filter(|_| is_allowed),
-            updates: None,
+            ..ConfigStatus::default()
         }
     }
 

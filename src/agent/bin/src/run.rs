@@ -112,6 +112,30 @@ impl Setup<'_> {
         Ok((Agent::start(prepared, self)?, true))
     }
 
+    /// Restarts for an update that is ready, once a report has reached the cluster. Then none is in memory, and the next
+    /// one is furthest away.
+    fn restart_for_update(&self, agent: Agent) -> Result<Agent> {
+        let Some(control) = self.control.as_ref().filter(|control| control.is_update_ready()) else {
+            return Ok(agent);
+        };
+        let wait = agent.file.config.runtime.intensive_interval / 2;
+        if !agent.has_reported || !agent.senders.first().is_some_and(|sender| sender.wait(wait).is_delivered)
+        {
+            return Ok(agent);
+        }
+        let Some(updater) = control.take_update() else { return Ok(agent) };
+        // No version could start with a file that has become invalid, or unreadable for this user.
+        let file = ConfigFile::load(self.paths.config.as_deref());
+        if let Err(error) = file.and_then(|file| delivery::routes(&file, self.enrolled.as_deref())) {
+            updater.abandon(&format!("the agent could not start again: {error:#}"));
+            return Ok(agent);
+        }
+        drop(agent);
+        delivery::log_reports_lost_from_memory();
+        elpis_agent_system::command::kill_all();
+        Err(updater.restart()).context("cannot restart for an update")
+    }
+
     /// Runs a cycle, and returns whether its report was delivered. If a remote configuration fails its trial, the
     /// cycle is repeated with the previous one.
     fn run_cycle(&self, mut agent: Agent, mode: Mode) -> Result<(Agent, bool)> {
@@ -173,6 +197,8 @@ struct Agent {
     needs_rollback: bool,
     /// Why the last attempt to replace this agent failed.
     reload_error: Option<String>,
+    /// Whether the last cycle had a report.
+    has_reported: bool,
 }
 
 impl Agent {
@@ -213,6 +239,7 @@ impl Agent {
             is_trial,
             needs_rollback: false,
             reload_error: None,
+            has_reported: false,
         })
     }
 
@@ -250,6 +277,7 @@ impl Agent {
     /// Runs the modules that are due, delivers their report and logs one line. Returns whether it was delivered.
     fn run_cycle(&mut self, mode: Mode, setup: &Setup<'_>) -> Result<bool> {
         let started = Instant::now();
+        self.has_reported = false;
         let Some(cycle) = self.collect(mode, setup) else {
             log::warn("run skipped, because the configuration has standby 1");
             return Ok(true);
@@ -258,6 +286,7 @@ impl Agent {
         self.log_failures(&cycle.failures);
         let Some(report) = cycle.report else { return Ok(true) };
         self.senders.iter().for_each(|sender| sender.submit(&report));
+        self.has_reported = true;
         // Positions in log files are saved only now, so that a stop repeats lines instead of losing them.
         let unsaved = self.collector.commit();
         self.log_failures(&unsaved);
@@ -324,14 +353,13 @@ pub(crate) fn run(paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
         configure_log(&file);
         update::launch(&file, state_dir);
     }
-    let result = run_this_version(file, paths, once, print);
-    update::record_exit();
-    result
+    run_this_version(file, paths, once, print).inspect(|_| update::record_exit())
 }
 
 fn run_this_version(file: ConfigFile, paths: &Paths, once: bool, print: bool) -> Result<ExitCode> {
     let runtime = &file.config.runtime;
-    let is_single_run = once || runtime.cron_mode;
+    let is_on_trial = elpis_self_update::is_on_trial() && !print;
+    let is_single_run = (once || runtime.cron_mode) && !is_on_trial;
     // A single run that is interrupted has not delivered its report.
     let (event_sender, events) = mpsc::sync_channel(MAX_QUEUED_EVENTS);
     process::handle_signals(i32::from(is_single_run), event_sender.clone())?;
@@ -340,16 +368,18 @@ fn run_this_version(file: ConfigFile, paths: &Paths, once: bool, print: bool) ->
     let starts_at_once = once || is_taking_over || elpis_self_update::is_restarted();
     let mut due = Instant::now() + if starts_at_once { Duration::ZERO } else { runtime.delayed_startup };
     let setup = Setup::new(paths, print, is_taking_over)?;
-    if elpis_self_update::is_on_trial() && !print {
-        return update::pass_trial(paths, || run_once(file, &setup));
-    }
     if is_single_run {
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        return Ok(if run_once(file, &setup)? { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        return run_once(file, &setup);
     }
     let mut agent = Agent::start(Prepared::new(file, &setup)?, &setup)?;
     if let Some(control) = &setup.control {
         control.spawn(event_sender)?;
+        if is_on_trial {
+            return update::pass_trial(control, || {
+                setup.run_cycle(agent, Mode::Scheduled).map(|(agent, _)| agent)
+            });
+        }
     }
     // Renewed certificates and keys take effect only through a refresh, so a failed one is repeated in each cycle.
     let mut needs_refresh = false;
@@ -364,23 +394,13 @@ fn run_this_version(file: ConfigFile, paths: &Paths, once: bool, print: bool) ->
                 (agent, is_new) = setup.restart(agent, Event::Refresh)?;
                 needs_refresh = !is_new;
             }
-            let is_delivered;
-            (agent, is_delivered) = setup.run_cycle(agent, Mode::Scheduled)?;
-            // Now the cluster is reachable, no report is in memory, and the next one is furthest away.
-            if let Some(updater) =
-                setup.control.as_ref().and_then(Control::ready_update).filter(|_| is_delivered)
-            {
-                drop(agent);
-                elpis_agent_system::command::kill_all();
-                return Err(updater.restart()).context("cannot restart for an update");
-            }
+            agent = setup.restart_for_update(setup.run_cycle(agent, Mode::Scheduled)?.0)?;
             due = next_cycle(due, agent.file.config.runtime.intensive_interval, Instant::now());
         }
     }
 }
 
-/// Returns whether the report was delivered.
-fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<bool> {
+fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<ExitCode> {
     if let Some(control) = &setup.control {
         let routes = delivery::routes(&file, setup.enrolled.as_deref())?;
         control.configure(&file, &routes, &setup.paths.state_dir)?;
@@ -391,7 +411,7 @@ fn run_once(file: ConfigFile, setup: &Setup<'_>) -> Result<bool> {
     drop(agent);
     delivery::log_reports_lost_from_memory();
     setup.control.as_ref().inspect(|control| control.send_changed_status());
-    Ok(is_delivered)
+    Ok(if is_delivered { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 #[cfg(test)]

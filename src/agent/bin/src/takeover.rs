@@ -156,7 +156,7 @@ fn take_over(
     home.copy_plugins(&stock.record)?;
     services::set_account(&home.dir, account)?;
     enroll::enroll(enrollment, paths)?;
-    let before = settled_status(paths)?;
+    let before = settled_status(|| cluster::status(paths))?;
     ensure!(!before.is_disabled, "the agent is disabled in Elpis, so no report would be stored; enable it");
     say(&match &before.group {
         Some(group) => format!("The agent and its history continue in the group {group}."),
@@ -165,7 +165,7 @@ fn take_over(
     services::enable()?;
     services::restart()?;
     say("Waiting for the first report to be stored.");
-    wait_for_report(paths, before.time, wait)?;
+    wait_for_report(|| cluster::status(paths), before.time, wait)?;
     service.disable(stock_home).context("cannot stop the Pandora FMS agent")?;
     services::stop()?;
     // A plugin may keep its position in a file beside itself.

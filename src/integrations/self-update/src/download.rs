@@ -9,12 +9,12 @@ use std::io;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// An order fails after this many downloads.
-const MAX_DOWNLOADS: u32 = 3;
+/// An order fails after this many failed downloads or interrupted trials.
+const MAX_ATTEMPTS: u32 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An accepted update, whose program the caller fetches.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Download {
     manifest: String,
     release: Release,
@@ -70,9 +70,12 @@ impl Updater {
             return None;
         }
         if !is_known {
-            (state.status, state.failed_downloads) = (UpdateStatus { order: offer.order, failure: None }, 0);
+            (state.status, state.failed_attempts) = (UpdateStatus { order: offer.order, failure: None }, 0);
         }
         let download = match self.release(&offer.manifest) {
+            _ if state.failed_attempts >= MAX_ATTEMPTS => {
+                Err("its trial was interrupted repeatedly; see the host's log".to_owned())
+            }
             // A compromised cluster could otherwise bring back a version with a known vulnerability.
             Ok(release) if !is_newer(&release.version, crate::version()) => {
                 Err(format!("version {} is not newer than {}", release.version, crate::version()))
@@ -91,14 +94,16 @@ impl Updater {
 
     /// Records the result of a download. Returns whether the caller should [restart](Updater::restart) for the trial.
     pub fn finish(&self, download: Download, result: Result<(), String>) -> bool {
-        let (mut state, version): (State, _) = (self.load(), &download.release.version);
+        let (mut state, version) = (self.load(), &download.release.version);
         match result.map(|()| download.test_start()) {
-            Ok(Ok(())) => state.candidate = Some(download.manifest),
+            Ok(Ok(())) => {
+                (state.candidate, state.trial_s) = (Some(download.manifest), self.trial_time.as_secs())
+            }
             Ok(Err(why)) => self.fail(&mut state, &format!("version {version} does not start: {why}")),
             Err(why) => {
                 let reason = format!("cannot download version {version}: {why}");
-                state.failed_downloads += 1;
-                if state.failed_downloads < MAX_DOWNLOADS {
+                state.failed_attempts += 1;
+                if state.failed_attempts < MAX_ATTEMPTS {
                     (self.log)(Level::Error, &reason);
                 } else {
                     self.fail(&mut state, &reason);
@@ -107,6 +112,18 @@ impl Updater {
         }
         // This comes first, because an incomplete download may have filled the disk.
         self.prune(&state);
-        self.save(&state) && state.candidate.is_some()
+        if !self.save(&state) && state.candidate.is_some() {
+            self.abandon("its state cannot be saved; check the free disk space");
+            return false;
+        }
+        state.candidate.is_some()
+    }
+
+    /// Discards the update that is ready, and reports why.
+    pub fn abandon(&self, why: &str) {
+        let mut state = State { candidate: None, ..self.load() };
+        self.fail(&mut state, &format!("refused the update: {why}"));
+        self.prune(&state);
+        self.save(&state);
     }
 }

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The standard library cannot wait for a process with a timeout.
 const WAIT_INTERVAL: Duration = Duration::from_millis(20);
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// It is determined at the start, before a package update can replace the file.
 static INSTALLED_PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -73,9 +74,9 @@ fn version_of(manifest: &str) -> String {
 }
 
 impl Updater {
-    /// Replaces this process with the newest update that works. Returns if this program is the one to run. A new update first has
-    /// `trial_timeout` to report. The caller must hold no lock and no port.
-    pub fn launch(&self, trial_timeout: Duration) {
+    /// Replaces this process with the newest update that works. Returns if this program is the one to run. A new update first
+    /// has its trial. The caller must hold no lock and no port.
+    pub fn launch(&self) {
         LazyLock::force(&INSTALLED_PROGRAM);
         if env::var_os(VERSION_VARIABLE).is_some() {
             return;
@@ -90,9 +91,10 @@ impl Updater {
             state.candidate.take().filter(|one| is_newer(&version_of(one), INSTALLED_VERSION))
         {
             // A trial that is interrupted has no result, and the cluster offers the update again.
+            state.failed_attempts += 1;
             self.save(&state);
             let version = version_of(&candidate);
-            match self.run_trial(&state, &candidate, trial_timeout) {
+            match self.run_trial(&state, &candidate) {
                 Ok(()) => {
                     (self.log)(Level::Info, &format!("updated to version {version}"));
                     state.adopt(candidate);
@@ -120,7 +122,7 @@ impl Updater {
         release.verify_program().map(|()| release)
     }
 
-    fn run_trial(&self, state: &State, manifest: &str, timeout: Duration) -> Result<(), String> {
+    fn run_trial(&self, state: &State, manifest: &str) -> Result<(), String> {
         let release = self.verified(manifest)?;
         (self.log)(Level::Info, &format!("trying version {}", release.version));
         let previous =
@@ -128,7 +130,7 @@ impl Updater {
         let mut command = command(&release.path);
         // systemd accepts notifications only from the main process.
         command.env(STAGE_VARIABLE, "trial").env(VERSION_VARIABLE, previous).env_remove("NOTIFY_SOCKET");
-        let status = run_until(&mut command, timeout)?;
+        let status = run_until(&mut command, Duration::from_secs(state.trial_s))?;
         if status.code() == Some(TRIAL_PASSED.into()) { Ok(()) } else { Err(describe(status)) }
     }
 
@@ -136,7 +138,7 @@ impl Updater {
         let release = self.verified(manifest)?;
         #[expect(clippy::disallowed_methods, reason = "only the time between two starts matters")]
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        if !state.count_start(now) {
+        if !state.count_start(now, &std::fs::read_to_string(BOOT_ID).unwrap_or_default()) {
             return Err(format!("it has crashed {MAX_CRASHES} times in a row; see the host's log"));
         }
         self.prune(state);
@@ -145,7 +147,7 @@ impl Updater {
         Err(format!("it does not start: {error}"))
     }
 
-    /// Records that this process ends without a crash.
+    /// Records that this process ends without a failure of its own.
     pub fn record_exit(&self) {
         let mut state = self.load();
         if state.unfinished_starts > 0 && !crate::is_on_trial() {

@@ -25,6 +25,7 @@ use std::env;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::time::Duration;
 
 /// The exit status of a program on trial whose data the cluster has stored. No accident yields it, unlike 0.
 pub const TRIAL_PASSED: u8 = 42;
@@ -60,6 +61,7 @@ pub struct Updater {
     product: &'static str,
     directory: PathBuf,
     key_file: PathBuf,
+    trial_time: Duration,
     log: fn(Level, &str),
 }
 
@@ -74,13 +76,15 @@ pub enum Level {
 
 impl Updater {
     /// `product` is `elpis-agent` or `elpis-poller`, and `key_file` has the 32 bytes of the key that signs its releases.
+    /// An update that this updater downloads has `trial_time` to report.
     pub fn new(
         product: &'static str,
         state_directory: &Path,
         key_file: PathBuf,
+        trial_time: Duration,
         log: fn(Level, &str),
     ) -> Updater {
-        Updater { product, directory: state_directory.join("updates"), key_file, log }
+        Updater { product, directory: state_directory.join("updates"), key_file, trial_time, log }
     }
 
     /// Returns what to tell the cluster.
@@ -118,7 +122,7 @@ impl Updater {
 }
 
 /// A version whose manifest is verified.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Release {
     version: String,
     file: ListedFile,

@@ -5,13 +5,17 @@ use elpis_agent_protocol::update::{MAX_FAILURE_CHARS, Manifest, UpdateStatus};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::sync::{Mutex, PoisonError};
 
 const STATE_FILE: &str = "state.json";
 /// An update is rolled back after this many crashes, each within [`CRASH_INTERVAL_S`] of its start.
 pub(crate) const MAX_CRASHES: u32 = 3;
 const CRASH_INTERVAL_S: u64 = 600;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// The state while it cannot be saved, so that the cluster learns of a failure on a full disk too.
+static UNSAVED: Mutex<Option<State>> = Mutex::new(None);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct State {
     /// The manifests of the last two updates that have passed their trial, oldest first.
@@ -19,11 +23,16 @@ pub(crate) struct State {
     /// The manifest of an update that is ready for its trial.
     pub(crate) candidate: Option<String>,
     pub(crate) status: UpdateStatus,
-    pub(crate) failed_downloads: u32,
+    /// The seconds that the candidate has to report.
+    pub(crate) trial_s: u64,
+    /// The number of failed downloads and interrupted trials of the current order.
+    pub(crate) failed_attempts: u32,
     /// The number of recent starts of the newest update that were followed by no orderly exit.
     pub(crate) unfinished_starts: u32,
     /// The time of the last one, in Unix seconds.
     pub(crate) last_start: u64,
+    /// The ID of its boot. A power failure is no crash.
+    pub(crate) last_boot: String,
 }
 
 impl State {
@@ -34,8 +43,9 @@ impl State {
     }
 
     /// Counts a start of the newest update, unless that has crashed too often. Returns whether it may start.
-    pub(crate) fn count_start(&mut self, now: u64) -> bool {
-        if now.abs_diff(self.last_start) > CRASH_INTERVAL_S {
+    pub(crate) fn count_start(&mut self, now: u64, boot: &str) -> bool {
+        if now.abs_diff(self.last_start) > CRASH_INTERVAL_S || boot != self.last_boot {
+            boot.clone_into(&mut self.last_boot);
             self.unfinished_starts = 0;
         }
         (self.unfinished_starts, self.last_start) = (self.unfinished_starts.saturating_add(1), now);
@@ -46,6 +56,9 @@ impl State {
 impl Updater {
     /// Reads the state. Without a readable one, the installed version runs, and the cluster offers the update again.
     pub(crate) fn load(&self) -> State {
+        if let Some(state) = UNSAVED.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+            return state;
+        }
         let read = fs::read(self.directory.join(STATE_FILE));
         read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).unwrap_or_else(|error: io::Error| {
             match error.kind() {
@@ -76,7 +89,9 @@ impl Updater {
                 &format!("cannot write {}: {error}; check the free disk space", path.display()),
             );
         };
-        replace().inspect_err(log).is_ok()
+        let is_saved = replace().inspect_err(log).is_ok();
+        *UNSAVED.lock().unwrap_or_else(PoisonError::into_inner) = (!is_saved).then(|| state.clone());
+        is_saved
     }
 
     pub(crate) fn fail(&self, state: &mut State, reason: &str) {
@@ -105,8 +120,12 @@ mod tests {
     #[test]
     fn only_crashes_in_quick_succession_end_an_update() {
         let mut state = State::default();
-        assert!((1..=10).all(|day| state.count_start(day * 86_400)));
-        assert_eq!([10, 20, 30].map(|seconds| state.count_start(864_000 + seconds)), [true, true, false]);
+        assert!((1..=10).all(|day| state.count_start(day * 86_400, "a")));
+        assert_eq!(
+            [10, 20, 30].map(|seconds| state.count_start(864_000 + seconds, "a")),
+            [true, true, false]
+        );
+        assert!(state.count_start(864_040, "b"));
     }
 
     #[test]

@@ -132,6 +132,9 @@ pub struct ConfigStatus {
     /// The state of its updates; `None` = it does not update itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub updates: Option<UpdateStatus>,
+    /// A random number that identifies the process, if that keeps running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<u32>,
 }
 
 /// What an agent should do about its remote configuration or its program.
@@ -147,4 +150,6 @@ pub enum ConfigOffer {
     },
     /// Verify, download and try this release. Only an agent that has sent [`ConfigStatus::updates`] gets this.
     UpdateProgram(UpdateOffer),
+    /// Nothing is new, but the previous status came from another [`ConfigStatus::instance`].
+    OtherInstance,
 }

@@ -4,7 +4,7 @@
 //! [frames](crate::FrameReader). It cannot request anything: the gateway sends what the poller's site needs.
 //!
 //! Pollers are updated independently of the cluster, so this is a released interface. Add optional JSON fields, and append
-//! variants under a new [`VERSION`].
+//! variants under a new [`VERSION`]. The gateway must then still serve the earlier ones, or their pollers could not be updated.
 
 use crate::{AgentChecks, Reading, RepeatRequest, RepeatResult};
 use elpis_agent_protocol::update::{UpdateOffer, UpdateStatus};

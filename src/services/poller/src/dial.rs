@@ -76,8 +76,11 @@ impl Dialer {
         Ok((server, TokioIo::new(hyper::upgrade::on(response).await.map_err(failed)?)))
     }
 
+    /// Requests a file. The next call prefers another node.
     pub(crate) async fn get(&mut self, cluster: &ClusterAccess, path: &str) -> Result<Incoming, DialError> {
-        Ok(self.request(cluster, (Method::GET, path), Vec::new()).await?.1.into_body())
+        let (server, response) = self.request(cluster, (Method::GET, path), Vec::new()).await?;
+        self.avoid(server);
+        Ok(response.into_body())
     }
 
     /// Prefers the other nodes from now on.

@@ -11,7 +11,7 @@ use crate::reports::{self, Reports};
 use crate::requests::Requests;
 use crate::status::StatusFile;
 use crate::traps::Traps;
-use crate::update::{TRIAL_TIME, Trial, Updates};
+use crate::update::{Trial, Updates};
 use crate::{Config, Exit, PollerError};
 use elpis_monitor::check::CHECK_TYPES;
 use elpis_node_api::boottime_ms;
@@ -133,8 +133,7 @@ pub(crate) async fn run(
         events_tx,
         status.clone(),
     ));
-    // This ends a trial whose parent process was killed.
-    let trial_end = elpis_self_update::is_on_trial().then(|| Instant::now() + 2 * TRIAL_TIME);
+    let is_on_trial = elpis_self_update::is_on_trial();
     // Once set, no further check starts.
     let mut exit: Option<(Exit, Instant)> = None;
     loop {
@@ -157,14 +156,14 @@ pub(crate) async fn run(
             () = sleep_until(until) => {}
         }
         engine.advance(exit.is_none())?;
-        if trial_end.is_some() && engine.trial.is_passed() {
+        if is_on_trial && engine.trial.is_passed() {
             exit.get_or_insert((Exit::TrialPassed, Instant::now() + MAX_DRAIN));
-        } else if let Some(end) = trial_end.filter(|end| Instant::now() >= *end) {
-            exit = Some((Exit::Stopped, end));
         }
         if let Some((exit, _)) =
             exit.filter(|(_, deadline)| engine.runner.is_idle() || Instant::now() >= *deadline)
         {
+            // Otherwise it would log the loss of its connection.
+            link.shutdown().await;
             return engine.close().map(|()| exit);
         }
     }
@@ -176,7 +175,10 @@ impl<'a> Engine<'a> {
         directory: &'a Directory,
         identity: Identity,
     ) -> Result<Engine<'a>, PollerError> {
-        let mut state: State = directory.read_json(STATE)?.unwrap_or_default();
+        let mut state: State = directory.read_json(STATE).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the saved clock; buffered results with uncertain times will be discarded");
+            None
+        }).unwrap_or_default();
         // Without the ID, every start counts as a reboot.
         state.clock.resume(std::fs::read_to_string(BOOT_ID).unwrap_or_default().trim(), local_time());
         let parse = |file: Vec<u8>| {
@@ -481,10 +483,18 @@ impl<'a> Engine<'a> {
             }
             ToPoller::Time { sent_at_ms, cluster_ms } => {
                 self.trial.answered_heartbeats = self.trial.answered_heartbeats.saturating_add(1);
+                let round_trip =
+                    Duration::from_millis(boottime_ms().saturating_sub(sent_at_ms).try_into().unwrap_or(0));
+                self.updates.longest_round_trip = self.updates.longest_round_trip.max(round_trip);
                 self.synchronize(cluster_ms, sent_at_ms)?;
             }
             ToPoller::Update(offer) => {
-                self.updates.offer(offer, self.identity.dialer(self.config)?, self.identity.cluster.clone());
+                self.updates.offer(
+                    self.config,
+                    offer,
+                    self.identity.dialer(self.config)?,
+                    self.identity.cluster.clone(),
+                );
             }
             ToPoller::Shards(shards) => {
                 for (shard, agents) in shards {

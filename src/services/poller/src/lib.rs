@@ -120,9 +120,15 @@ impl PollerError {
 
 /// Replaces this process with the newest update that works, if there is one. Call it before [`run`].
 pub fn launch_update(config: &Config) {
+    if elpis_self_update::is_on_trial()
+        && let Err(error) =
+            rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))
+    {
+        tracing::warn!(%error, "this trial of an update will not stop with its parent process");
+    }
     // If another poller has the directory, `run` reports that.
     if let Some(updater) = update::updater(config).filter(|_| Directory::open(&config.data).is_ok()) {
-        updater.launch(update::TRIAL_TIME);
+        updater.launch();
     }
 }
 
@@ -142,7 +148,13 @@ pub fn run(
         let result = Box::pin(enroll_and_run(&config, &status, &stop)).await;
         status.write(Err(&result.as_ref().map_or_else(ToString::to_string, |_| "it has stopped".to_owned())));
         let updater = update::updater(&config);
-        updater.iter().for_each(Updater::record_exit);
+        // An earlier version would have the same trouble with its surroundings.
+        if matches!(
+            result,
+            Ok(_) | Err(PollerError::Refused(_) | PollerError::Listen(..) | PollerError::Locked(_))
+        ) {
+            updater.iter().for_each(Updater::record_exit);
+        }
         match (result?, updater) {
             (Exit::Update, Some(updater)) if !stop.is_cancelled() => {
                 Err(PollerError::Restart(updater.restart()))

@@ -86,6 +86,17 @@ impl Agent {
         let mut command = agent(&["run"]);
         Agent { process: command.spawn().unwrap(), command }
     }
+
+    fn clone_machine(&self, dev: &DevCluster) -> Agent {
+        let directory = dev.dir().join("copy");
+        std::fs::create_dir_all(directory.join("state")).unwrap();
+        for file in ["agent.conf", "state/enrollment.json"] {
+            std::fs::copy(self.command.get_current_dir().unwrap().join(file), directory.join(file)).unwrap();
+        }
+        let mut command = Command::new(self.command.get_program());
+        command.args(self.command.get_args()).current_dir(directory);
+        Agent { process: command.spawn().unwrap(), command }
+    }
 }
 
 impl Drop for Agent {
@@ -121,7 +132,7 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
     }
     let allowed = format!("update_key {}", key.display());
     let mut canary = Agent::start(&dev, "canary", "Canary", &allowed);
-    let _others =
+    let [later, _unwilling] =
         [Agent::start(&dev, "later", "Later", &allowed), Agent::start(&dev, "unwilling", "Canary", "")];
     wait_for_runners(&dev, "branch", &["first", "second"]);
     let (succeeds, output) = dev.try_run(&["agent", "update", "start", "--all"]);
@@ -175,6 +186,10 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
         let values =
             Vec::from_iter(samples.as_array().unwrap().iter().filter_map(|sample| sample["value"].as_f64()));
         (1..=count).all(|number| values.contains(&(number as f64)))
+    });
+    let _copy = later.clone_machine(&dev);
+    dev.wait_for_json("the copy is reported", TIMEOUT, &["module", "list", "--agent", "later"], |modules| {
+        modules.to_string().contains("another machine uses this agent's identity")
     });
     assert_eq!(
         dev.count("SELECT COUNT(*) FROM taudit WHERE operation LIKE 'agent update%' AND refused=0"),

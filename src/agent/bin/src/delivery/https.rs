@@ -4,7 +4,8 @@ use super::connection::{Connection, TcpServer};
 use super::endpoint::SendOutcome;
 use anyhow::{Context, Result, bail, ensure};
 use elpis_agent_protocol::messages::{
-    AgentInfo, CHECK_IN_PATH, CheckInRequest, Enrollment, ErrorResponse, REPORTS_PREFIX,
+    AgentInfo, CHECK_IN_PATH, CheckInRequest, Enrollment, ErrorResponse, REPORT_STATUS_PATH, REPORTS_PREFIX,
+    ReportStatus,
 };
 use elpis_agent_protocol::remote_config::MAX_ENCRYPTED_BYTES;
 use elpis_agent_protocol::{Pin, SigningKey, request};
@@ -161,6 +162,11 @@ impl<'a> Client<'a> {
 
     pub(crate) fn check_in(&mut self, trusted_pin: Option<Pin>) -> Result<Enrollment> {
         self.post(CHECK_IN_PATH, &CheckInRequest { info: agent_info(), trusted_pin })
+    }
+
+    pub(crate) fn report_status(&mut self) -> Result<ReportStatus> {
+        let status = self.post(REPORT_STATUS_PATH, &serde_json::Map::new());
+        status.context("cannot ask the cluster about the agent's reports")
     }
 
     pub(crate) fn get(&mut self, path: &str, max_bytes: u64, target: &mut dyn Write) -> Result<()> {

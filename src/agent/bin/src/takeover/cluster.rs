@@ -7,7 +7,7 @@ use crate::enrollment::{Enrolled, EnrollmentFile};
 use crate::{Paths, services};
 use anyhow::{Context, Result, bail};
 use elpis_agent_config::Server;
-use elpis_agent_protocol::messages::{REPORT_STATUS_PATH, ReportStatus, WITHDRAW_PATH};
+use elpis_agent_protocol::messages::{ReportStatus, WITHDRAW_PATH};
 use serde::{Deserialize, Serialize};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -30,26 +30,29 @@ fn call<T>(paths: &Paths, action: impl Fn(&mut Client<'_>) -> Result<T>) -> Resu
     Ok(value)
 }
 
-fn status(paths: &Paths) -> Result<ReportStatus> {
-    call(paths, |client| client.post(REPORT_STATUS_PATH, &Empty {}))
-        .context("cannot ask the cluster about the agent's reports")
+pub(super) fn status(paths: &Paths) -> Result<ReportStatus> {
+    call(paths, |client| client.report_status())
 }
 
 /// Returns a status whose time separates earlier reports from those that are sent afterwards.
-pub(crate) fn settled_status(paths: &Paths) -> Result<ReportStatus> {
+pub(crate) fn settled_status(status: impl Fn() -> Result<ReportStatus>) -> Result<ReportStatus> {
     sleep(SETTLING_TIME);
-    let status = status(paths)?;
+    let status = status()?;
     // The times are whole seconds, and the nodes' clocks differ slightly.
     sleep(Duration::from_millis(1500));
     Ok(status)
 }
 
 /// Waits until the database has a report from after the cluster time `since`.
-pub(crate) fn wait_for_report(paths: &Paths, since: i64, timeout: Duration) -> Result<()> {
+pub(crate) fn wait_for_report(
+    status: impl Fn() -> Result<ReportStatus>,
+    since: i64,
+    timeout: Duration,
+) -> Result<()> {
     let deadline = Instant::now() + timeout;
     loop {
         sleep(POLL_INTERVAL);
-        match status(paths) {
+        match status() {
             Ok(status) if status.last_stored > Some(since) => return Ok(()),
             _ if Instant::now() < deadline => {}
             Ok(_) => bail!(

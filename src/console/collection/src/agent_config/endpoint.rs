@@ -37,6 +37,10 @@ fn bounded(status: ConfigStatus) -> ConfigStatus {
 async fn offer(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
     let (name, status, now) = (agent.identity.name.as_str(), &bounded(agent.request.json()?), app.now());
     let mut row = agent.store().agent_config(name).await?;
+    let nothing_new = match (row.status.instance, status.instance) {
+        (Some(previous), Some(current)) if previous != current => ConfigOffer::OtherInstance,
+        _ => ConfigOffer::Unchanged,
+    };
     if row.status != *status {
         agent
             .write(&app, |store, writer| async move {
@@ -51,10 +55,10 @@ async fn offer(State(app): State<Arc<App>>, agent: EnrolledAgent) -> ApiResult {
     };
     Ok(json_response(&match (encrypted, &status.updates) {
         (Some(encrypted), _) => ConfigOffer::Update { encrypted },
-        (None, Some(updates)) => offers::for_agent(&app, &agent, updates)
-            .await?
-            .map_or(ConfigOffer::Unchanged, ConfigOffer::UpdateProgram),
-        (None, None) => ConfigOffer::Unchanged,
+        (None, Some(updates)) => {
+            offers::for_agent(&app, &agent, updates).await?.map_or(nothing_new, ConfigOffer::UpdateProgram)
+        }
+        (None, None) => nothing_new,
     }))
 }
 

@@ -91,6 +91,7 @@ async fn connect(State(app): State<Arc<App>>, mut request: Request) -> ApiResult
     let status = PollerStatus {
         node: app.link.welcome().name.clone(),
         address: request.address.map_or_else(String::new, |address| address.to_string()),
+        connected_at: app.now(),
         ..PollerStatus::default()
     };
     let report = Arc::new(Mutex::new(PollerReport { id: poller.id, seen_at: 0, status }));

@@ -43,7 +43,7 @@ fn poller_panel(view: &View, site: &str, poller: &SitePoller) -> Html {
             @if poller.last_seen > 0 {
                 dt { "Address" } dd { (poller.address) }
                 dt { "Node" } dd { (poller.node) }
-                dt { "Version" } dd { (poller.version) }
+                dt { "Version" } dd { a href={"/agents/versions?q=" (url_encode(site))} { (poller.version) } }
                 dt { "Checks" } dd { (poller.checks) }
                 dt { "Runs plugins" } dd { @if poller.runs_plugins { "yes" } @else { "no" } }
                 dt { "Buffered results" } dd { (format_size(poller.buffered_bytes as f64)) }

@@ -6,7 +6,7 @@ use elpis_api::updates::{HostVersion, UpdateSelection};
 use elpis_console_core::auth::CsrfForm;
 use elpis_console_core::ui::layout::{LiveUpdate, View};
 use elpis_console_core::ui::list::{Column, List, ListQuery};
-use elpis_console_core::ui::{ErrorPage, flash, labelled_badge};
+use elpis_console_core::ui::{ErrorPage, flash, labelled_badge, url_encode};
 use elpis_i18n::{countable, html, tr, tr_in};
 use elpis_monitor::SettingValues;
 use elpis_monitor::state::UpdateState;
@@ -32,7 +32,8 @@ fn state_badge(state: UpdateState, label: &str) -> Html {
     let class = match state {
         UpdateState::Failed => "warning",
         UpdateState::Current => "normal",
-        _ => "not_init",
+        UpdateState::Pending => "not_init",
+        _ => return html! { (label) },
     };
     labelled_badge(class, label)
 }
@@ -72,7 +73,14 @@ fn batches(hosts: &[(UpdateState, Host)]) -> BTreeMap<(&'static str, &str), Batc
 fn render_batches(view: &View, hosts: &[(UpdateState, Host)], has_release: bool) -> Html {
     let scope = view.caller.access().scope(START.permission);
     html! { section.panel.stacked-list {
-        header { h2 { "Groups and sites" } }
+        header {
+            h2 { "Groups and sites" } span.muted { "A group's update includes its subgroups." }
+            @if has_release && view.may(&START) && hosts.iter().any(|(state, _)| *state == UpdateState::Outdated) {
+                form.tools.end method="post" action={(PATH) "/start"} {
+                    (view.csrf()) button.button name="all" value="1" disabled[!view.writable] { "Update all" }
+                }
+            }
+        }
         div.scroll { table {
             thead { tr { th scope="col" { "Name" } th scope="col" { "Versions" } th scope="col" { "Status" } th scope="col" { span.vh { "Actions" } } } }
             tbody { @for ((field, name), batch) in batches(hosts) {
@@ -81,12 +89,12 @@ fn render_batches(view: &View, hosts: &[(UpdateState, Host)], has_release: bool)
                 tr {
                     td.primary { (label) span.under-line { @if field == "site" { "Pollers" } @else { "Agents" } } }
                     td { @for (version, count) in &batch.versions { div { (version) " " span.muted { "× " (count) } } } }
-                    td { @for (state, count) in &batch.states { (state_badge(*state, &format!("{}: {count}", state_label(*state)))) " " } }
+                    td { @for (state, count) in &batch.states { div { (state_badge(*state, &format!("{}: {count}", state_label(*state)))) } } }
                     td.actions { @if view.may(&START) && scope.contains(batch.group) && !name.is_empty() {
                         form.tools.end method="post" action={(PATH) "/start"} {
                             (view.csrf()) input type="hidden" name=(field) value=(name);
                             @if has_release && has([UpdateState::Outdated, UpdateState::Failed]) {
-                                button.button disabled[!view.writable] { "Update" span.vh { " " (label) } }
+                                button.button disabled[!view.writable] { "Start update" span.vh { " " (label) } }
                             }
                             @if has([UpdateState::Pending, UpdateState::Failed]) {
                                 button.button formaction={(PATH) "/cancel"} disabled[!view.writable] { "Cancel update" span.vh { " " (label) } }
@@ -96,6 +104,9 @@ fn render_batches(view: &View, hosts: &[(UpdateState, Host)], has_release: bool)
                 }
             } }
         } }
+        @if hosts.iter().any(|(state, _)| *state == UpdateState::Manual) {
+            p.pad.muted { "A host is “manual” until its own configuration " a href="/manual/how-to/update-agents" { "allows updates" } "." }
+        }
     } }
 }
 
@@ -108,10 +119,15 @@ fn columns<'a>() -> Vec<Column<'a, HostVersion>> {
         Column::new("state", tr("Status"), move |host: &HostVersion| state_label(state(host)).to_owned())
             .rank(move |host| state(host) as i64)
             .markup(move |host| state_badge(state(host), state_label(state(host)))),
-        Column::new("name", tr("Name"), |host: &HostVersion| host.name.clone()).primary(),
+        Column::new("name", tr("Name"), |host: &HostVersion| host.name.clone()).primary().markup(|host| {
+            match host.site.as_str() {
+                "" => html! { a href={"/agents/" (url_encode(&host.name))} { (host.name) } },
+                site => html! { a href={"/sites/" (url_encode(site)) "/pollers"} { (host.name) } },
+            }
+        }),
         Column::new("program", tr("Program"), |host: &HostVersion| program_label(&host.program).to_owned())
             .hide_when_narrow(),
-        Column::new("place", tr("Group or site"), place).hide_on_phone(),
+        Column::new("place", tr("Group or site"), place),
         Column::new("version", tr("Version"), |host: &HostVersion| host.version.clone()),
         Column::new("problem", tr("Problem"), |host: &HostVersion| host.problem.clone()).class("reason"),
     ]
@@ -122,7 +138,6 @@ pub(super) async fn show(view: View, query: ListQuery) -> Result<Response, Error
     let latest = super::latest(release.as_ref());
     let hosts = super::hosts(&view.caller, latest).await?;
     let batches = (!hosts.is_empty()).then(|| render_batches(&view, &hosts, release.is_some()));
-    let has_manual = hosts.iter().any(|(state, _)| *state == UpdateState::Manual);
     let list = List::new(countable("host"), columns()).empty(html! {
         strong { "No versions yet" } "Software agents and pollers appear here once they have reported."
     });
@@ -134,9 +149,6 @@ pub(super) async fn show(view: View, query: ListQuery) -> Result<Response, Error
         div.head { h1 { "Versions" } span.sub { "The cluster has version " (latest) } }
         @if release.is_none() { p.notice { (tr(NO_RELEASE)) } }
         @if let Some(batches) = batches { (batches) }
-        @if has_manual {
-            p.muted { "A host is “manual” until its own configuration " a href="/manual/how-to/update-agents" { "allows updates" } "." }
-        }
         section.panel.stacked-list { (list.render(&view, &query, &page)) }
     };
     Ok(view.render(tr("Versions"), &LiveUpdate::Refresh(REFRESH_S), &body))
@@ -144,7 +156,7 @@ pub(super) async fn show(view: View, query: ListQuery) -> Result<Response, Error
 
 fn selection(mut form: SettingValues) -> UpdateSelection {
     let mut take = |field| form.remove(field).unwrap_or_default();
-    UpdateSelection { group: take("group"), site: take("site"), all: false }
+    UpdateSelection { group: take("group"), site: take("site"), all: !take("all").is_empty() }
 }
 
 pub(super) async fn start(

@@ -8,7 +8,7 @@ use super::late_samples::merge_late_sample;
 use super::metrics::late_readings;
 use super::reports::{ReportOutcome, Reports};
 use super::sources::{DeliveredCheck, Receipt};
-use elpis_monitor::site::{forwarded_name, site_of};
+use elpis_monitor::site::{LOST_AFTER_S, forwarded_name, site_of};
 use elpis_monitor::trap::CATCH_ALL_AGENT;
 use elpis_monitor::{AgentId, ModuleId, Reading, Remark};
 use std::collections::BTreeMap;
@@ -41,14 +41,16 @@ pub(super) fn take_overtaken_results(
     receipt: &Receipt,
 ) -> Vec<IncomingReport> {
     let mut by_agent: BTreeMap<&str, Vec<(ModuleId, Reading)>> = BTreeMap::new();
-    checks.retain(|(result, details, _)| {
+    checks.retain(|(result, details, failure)| {
         let (Some((agent, module)), Ok(raw)) = (eval.cache.module(result.module), &result.found) else {
             return true;
         };
         let [before, after] = module.report_state.gaps.last_gap() else { return true };
         let is_in_gap = (before.sample.time + 1..after.sample.time).contains(&result.slot);
-        // There is a gap only if no poller was in contact, so a network failure counts as it does in any other replay.
-        if is_in_gap && module.settings.is_polled() {
+        // If another poller took over at once, a network failure was probably this one's own. If the site was lost, it counts as
+        // it does in any other replay.
+        let is_credible = failure.is_none() || after.sample.time - before.sample.time > LOST_AFTER_S;
+        if is_in_gap && is_credible && module.settings.is_polled() {
             let given_status =
                 details.as_ref().and_then(|details| module.to_module().reported_status(details.status, raw));
             let reading = Reading { time: result.slot, raw: raw.clone(), given_status };
@@ -84,11 +86,12 @@ pub(super) fn confine(header: &mut ReportHeader, Forwarded { site, agent }: &For
 }
 
 /// Returns whether a poller has forwarded a report for an agent that is outside its site. The poller's gateway has chosen the
-/// name. Unless that ends with the site, the gateway has just found the agent there, which the cache may not know yet.
+/// name. Unless that ends with the site, the gateway has just found the agent there, and the cache knows better only if it has left.
 pub(super) fn is_foreign(eval: &Evaluation, report: &IncomingReport) -> bool {
     report.forwarded.as_deref().is_some_and(|Forwarded { site, agent }| {
-        let is_elsewhere = eval.agent_named(agent).is_some_and(|cached| cached.site != *site);
-        agent == CATCH_ALL_AGENT || (is_elsewhere && site_of(agent) == site)
+        let elsewhere = eval.agent_named(agent).filter(|cached| cached.site != *site);
+        agent == CATCH_ALL_AGENT
+            || elsewhere.is_some_and(|cached| site_of(agent) == site || cached.former_site == *site)
     })
 }
 

@@ -47,6 +47,8 @@ pub struct PollerStatus {
     pub node: String,
     /// The IP address from which it has connected.
     pub address: String,
+    /// When it connected, in Unix seconds.
+    pub connected_at: i64,
     /// Its program's version.
     pub version: String,
     /// Whether it runs plugins.

@@ -9,6 +9,8 @@ use elpis_api::updates::{HostVersion, OrderedUpdates};
 use elpis_monitor::format::count_of;
 use serde_json::json;
 
+const NO_SELECTION: &str = "select the hosts with --group GROUP, --site SITE or --all";
+
 pub(super) fn specs() -> Vec<Spec> {
     vec![
         Spec::new("agent token create")
@@ -57,9 +59,11 @@ pub(super) fn specs() -> Vec<Spec> {
             }),
         Spec::new("agent update start")
             .example("--group Servers")
-            .says(|_, ordered: OrderedUpdates| describe_order(&ordered)),
+            .needs(NO_SELECTION)
+            .lines(|_, ordered: OrderedUpdates| describe_order(&ordered)),
         Spec::new("agent update cancel")
             .example("--site branch-1")
+            .needs(NO_SELECTION)
             .says(|_, ordered: OrderedUpdates| format!("{} cancelled", count_of(ordered.hosts, "update"))),
     ]
 }
@@ -77,18 +81,16 @@ fn print_notes(created: &CreatedEnrollmentToken) {
     ));
 }
 
-fn describe_order(OrderedUpdates { version, hosts, manual }: &OrderedUpdates) -> String {
+fn describe_order(OrderedUpdates { version, hosts, manual }: &OrderedUpdates) -> Vec<String> {
     let started = match hosts {
-        0 => format!("no further host can be updated to version {version}"),
+        0 => format!("no further host can be updated to version {version}; pollers are selected by --site"),
         _ => format!(
             "{} will update to version {version}; follow it with `elpis agent update list`",
             count_of(*hosts, "host")
         ),
     };
-    match manual {
-        0 => started,
-        _ => format!("{started}\nleft out, because their own configuration does not allow updates: {manual}"),
-    }
+    let left_out = format!("left out, because their own configuration does not allow updates: {manual}");
+    std::iter::once(started).chain((*manual > 0).then_some(left_out)).collect()
 }
 
 fn describe_keys(status: &AgentKeyStatus) -> String {

@@ -63,7 +63,7 @@ impl FeatureMonitor {
     ) -> Result<(), StoreError> {
         let (store, cluster, now) = (&run.store, run.cluster(), report.now);
         let rows = self.sites.get_while(store.sites(), Vec::is_empty).await?;
-        let needs_counts = rows.iter().any(|row| sites::lacks_poller(row, now));
+        let needs_counts = rows.iter().any(|row| row.pollers.is_empty());
         let agents = if needs_counts { store.site_agent_counts().await? } else { HashMap::new() };
         sites::measure(report, rows, &agents);
         reachability::measure_pollers(report, status, rows);
