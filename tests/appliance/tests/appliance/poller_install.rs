@@ -28,6 +28,9 @@ fn the_package_the_image_and_the_appliance_run_checks_until_they_are_revoked() {
         run(Command::new(repository("iso/packages/poller/build"))
             .args([binary("elpis"), root.join("usr/share/elpis/agent/elpis-poller-amd64.deb")])
             .env("DPKG_DEB_COMPRESSOR_TYPE", "none"));
+        run(Command::new(repository("iso/packages/sign"))
+            .arg(root.join("usr/share/elpis/agent"))
+            .env("ELPIS_VERSION", "90.0.0"));
         let appliance = Container::appliance(&root, lan.port(1), "");
         let (machine, image) = (Container::debian(&debian, lan.port(2)), build_image(&base));
         appliance.wait_for_text(RUNNING_ALONE, BOOT_TIMEOUT);
@@ -50,11 +53,12 @@ fn add_site(api: &Api, name: &str) -> Value {
 
 fn check_package(machine: &Container, api: &Api) {
     // The shell already runs as root, and the machine has no sudo.
-    let install = |site: Value| {
-        machine.run(&format!("sudo() {{ shift; \"$@\"; }}; {}", site["command"].as_str().unwrap()))
+    let install = |site: Value, arguments: &str| {
+        machine
+            .run(&format!("sudo() {{ shift; \"$@\"; }}; {} {arguments}", site["command"].as_str().unwrap()))
     };
     let site = add_site(api, "branch");
-    let output = install(site.clone());
+    let output = install(site.clone(), "");
     assert!(output.contains("The poller node-2 of the site branch is running"), "{output}");
     machine.wait_until("the poller pings", TIMEOUT, || api.has_value("branch", "1"));
     assert_eq!(machine.run("ps -C elpis -o user:20=").trim(), "elpis-poller");
@@ -66,7 +70,14 @@ fn check_package(machine: &Container, api: &Api) {
     fs::create_dir_all(machine.path("usr/lib/nagios/plugins")).unwrap();
     fs::write(machine.path("usr/lib/nagios/plugins/check_ssh"), PLUGIN).unwrap();
     machine.run(&format!("chmod -R 755 /usr/lib/nagios && sed -i s/^PLUGINS=no/PLUGINS=yes/ {CONFIG}"));
-    assert!(install(site).contains("already is the poller node-2"));
+    assert!(install(site, "-s -- --auto-update").contains("already is the poller node-2"));
+    let has_state = |state: &str| api.get("/api/v1/agent-updates")[0]["state"] == state;
+    machine.wait_until("it accepts updates", TIMEOUT, || has_state("outdated"));
+    api.post("/api/v1/agent-updates/start", &json!({ "site": "branch" }));
+    machine.wait_until("it has updated itself", BOOT_TIMEOUT, || has_state("current"));
+    machine
+        .run("grep -qa updates/90.0.0/elpis-poller /proc/$(systemctl show -P MainPID elpis-poller)/cmdline");
+    assert_eq!(machine.run("systemctl show -P NRestarts elpis-poller").trim(), "0");
     let plugin = json!({ "check": "plugin check_ssh -H 10.9.0.201", "agent": "ssh", "name": "plugin", "site": "branch", "interval_s": 5 });
     api.post("/api/v1/checks", &plugin);
     machine.wait_until("the plugin runs in its sandbox", TIMEOUT, || {
@@ -79,8 +90,8 @@ fn check_package(machine: &Container, api: &Api) {
     machine.wait_until("the revoked poller stays stopped", TIMEOUT, || {
         machine.try_run("systemctl is-active elpis-poller").1.trim() == "inactive"
     });
-    assert_eq!(machine.run("ls -A /var/lib/elpis-poller"), "");
-    let output = install(api.post("/api/v1/sites/branch/token", &json!({ "server": "10.9.0.1" })));
+    assert_eq!(machine.run("ls -A /var/lib/elpis-poller").trim(), "updates");
+    let output = install(api.post("/api/v1/sites/branch/token", &json!({ "server": "10.9.0.1" })), "");
     assert!(output.contains("of the site branch is running"), "{output}");
 
     machine.run("dpkg --purge elpis-poller");
