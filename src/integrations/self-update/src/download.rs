@@ -84,7 +84,7 @@ impl Updater {
         };
         match &download {
             Ok(download) => {
-                (self.log)(Level::Info, &format!("downloading version {}", download.release.version))
+                (self.log)(Level::Info, &format!("downloading version {}", download.release.version));
             }
             Err(why) => self.fail(&mut state, &format!("refused the update: {why}")),
         }
@@ -97,7 +97,7 @@ impl Updater {
         let (mut state, version) = (self.load(), &download.release.version);
         match result.map(|()| download.test_start()) {
             Ok(Ok(())) => {
-                (state.candidate, state.trial_s) = (Some(download.manifest), self.trial_time.as_secs())
+                (state.candidate, state.trial_s) = (Some(download.manifest), self.trial_time.as_secs());
             }
             Ok(Err(why)) => self.fail(&mut state, &format!("version {version} does not start: {why}")),
             Err(why) => {
