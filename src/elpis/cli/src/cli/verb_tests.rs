@@ -10,6 +10,7 @@ const MISSING_VERBS: &[(&str, &str, &str)] = &[
     ("agent collection", "show add set", "files are uploaded and downloaded"),
     ("agent identity", "add set", "an agent gets one by enrolling"),
     ("agent token", "set delete", "a token is fixed, and stays listed when it is revoked"),
+    ("agent update", "show add set delete", "updates are started and cancelled"),
     ("alert notification", "show add set delete", "a log"),
     ("audit", "add set delete", "a log"),
     ("backup", "show add set delete", "backups are made, verified and restored, and they expire"),
