@@ -1,11 +1,15 @@
 //! A real agent and real pollers update themselves to releases that `iso/packages/sign` has signed.
 
 use super::network::{Link, Poller, Target};
-use super::{AGENT_COUNT, TIMEOUT, add_checks, add_site, wait_for_runners};
+use super::{AGENT_COUNT, TIMEOUT, add_site, wait_for_runners};
 use crate::support::dev::{DevCluster, program};
 use serde_json::{Value, json};
+use std::fs::File;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 const ONLY_STARTS: &str = "[ \"$1\" = --version ] || exit 0";
@@ -51,7 +55,7 @@ fn wait_for_hosts(dev: &DevCluster, names: &[&str], (state, version): (&str, &st
     );
 }
 
-/// An enrolled agent, each of whose reports has the next number. It is killed when this is dropped.
+/// An enrolled agent, which reports the new lines of its `app.log`. It is killed when this is dropped.
 struct Agent {
     command: Command,
     process: Child,
@@ -61,8 +65,12 @@ impl Agent {
     fn start(dev: &DevCluster, name: &str, group: &str, tokens: &str) -> Agent {
         let directory = dev.dir().join(name);
         std::fs::create_dir(&directory).unwrap();
-        let module = "module_begin\nmodule_name Count\nmodule_type generic_data\nmodule_exec echo >>runs; wc -l <runs\nmodule_end";
-        let module = module.replace("runs", directory.join("runs").to_str().unwrap());
+        let log = directory.join("app.log");
+        std::fs::write(&log, "").unwrap();
+        let module = format!(
+            "module_begin\nmodule_name Log\nmodule_type generic_data_string\nmodule_regexp {}\nmodule_pattern line\nmodule_end",
+            log.display()
+        );
         std::fs::write(
             directory.join("agent.conf"),
             format!("interval 2\ntemporal_min_size 0\n{tokens}\n{module}\n"),
@@ -121,7 +129,21 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
         })
     };
     let token = add_site(&dev, "branch");
-    add_checks(&dev, "branch", &target, AGENT_COUNT);
+    for agent in (1..=AGENT_COUNT).map(|number| format!("branch-{number}")) {
+        dev.run(&[
+            "check",
+            "add",
+            &target.check(),
+            "--site",
+            "branch",
+            "--agent",
+            &agent,
+            "--name",
+            "branch",
+            "--interval",
+            "10",
+        ]);
+    }
     let _pollers = ["first", "second"].map(|name| {
         let mut command = Poller::command(&dev, &link);
         command.arg("--update-key").arg(&key);
@@ -137,6 +159,18 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
     wait_for_runners(&dev, "branch", &["first", "second"]);
     let (succeeds, output) = dev.try_run(&["agent", "update", "start", "--all"]);
     assert!(!succeeds && output.contains("no signed packages"), "{output}");
+    dev.wait_for_json("the agent has begun to follow its log", TIMEOUT, &["agent", "list"], |agents| {
+        agents.to_string().contains("canary")
+    });
+    let (stop_logging, is_stopped) = mpsc::channel::<()>();
+    let mut log = File::options().append(true).open(dev.dir().join("canary/app.log")).unwrap();
+    let logger = std::thread::spawn(move || {
+        let lines = (1..).map(|number| format!("line {number};"));
+        let lines = lines.take_while(|_| {
+            is_stopped.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout)
+        });
+        Vec::from_iter(lines.inspect(|line| log.write_all(format!("{line}\n").as_bytes()).unwrap()))
+    });
     let began = dev.count("SELECT UNIX_TIMESTAMP()");
     let order = |verb| {
         [["--group", "Canary"], ["--site", "branch"]]
@@ -181,12 +215,17 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
     assert_eq!(order("cancel"), [1, 0]);
     wait_for_warning(false);
 
-    let count = std::fs::read_to_string(dev.dir().join("canary/runs")).unwrap().lines().count();
-    dev.wait_for_json("every run is stored", TIMEOUT, &["module", "history", "canary/Count"], |samples| {
-        let values =
-            Vec::from_iter(samples.as_array().unwrap().iter().filter_map(|sample| sample["value"].as_f64()));
-        (1..=count).all(|number| values.contains(&(number as f64)))
-    });
+    drop(stop_logging);
+    let lines = logger.join().unwrap();
+    dev.wait_for_json(
+        "every line is stored",
+        TIMEOUT,
+        &["module", "history", "canary/Log", "--limit", "1000"],
+        |samples| {
+            let stored = samples.to_string();
+            lines.iter().all(|line| stored.contains(line))
+        },
+    );
     let _copy = later.clone_machine(&dev);
     dev.wait_for_json("the copy is reported", TIMEOUT, &["module", "list", "--agent", "later"], |modules| {
         modules.to_string().contains("another machine uses this agent's identity")
