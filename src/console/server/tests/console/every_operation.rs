@@ -96,6 +96,8 @@ POST /sites {"name": "branch-2", "description": "Second floor"}
 PATCH /sites/branch-2 {"description": "Third floor"}
 GET /sites/branch-1
 POST /sites/branch-2/token
+POST /agent-updates/start {"all": true}
+POST /agent-updates/cancel {"site": "branch-1"}
 POST /sites/branch-1/pollers/edge/revoke
 POST /export/targets {"name": "metrics", "protocol": "prometheus", "address": "http://$SERVER", "timeout": 1}
 PATCH /export/targets/metrics {"modules": "CPU*"}
@@ -436,6 +438,7 @@ async fn every_operation_matches_its_schemas() {
     crate::remote_access::add_targets_and_sessions(&world).await;
     crate::traps::add_traps(&world).await;
     crate::sites::add_site(&world).await;
+    crate::sites::add_release(&world);
     crate::traps::add_configuration(&world).await;
     crate::traps::add_alert(&world).await;
     crate::policies::add_policy(&world).await;

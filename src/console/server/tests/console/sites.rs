@@ -20,6 +20,13 @@ pub(crate) async fn add_site(world: &World) {
     }
 }
 
+/// Gives the node packages of a later version.
+pub(crate) fn add_release(world: &World) {
+    std::fs::create_dir_all(world.dir.path().join("packages")).unwrap();
+    let manifest = "elpis-packages 1\nversion 90.0.0\nsignature unchecked\n";
+    std::fs::write(world.dir.path().join("packages/elpis-packages.manifest"), manifest).unwrap();
+}
+
 /// Adds the groups A and B with the sites a and b, and the site hq without a group.
 async fn start() -> World {
     let world = crate::roles::start().await;
@@ -168,9 +175,7 @@ async fn a_customer_sees_and_updates_only_its_own_agents_and_pollers() {
     ] {
         world.db.execute(&sql).await.unwrap();
     }
-    std::fs::create_dir_all(world.dir.path().join("packages")).unwrap();
-    let manifest = "elpis-packages 1\nversion 90.0.0\nsignature unchecked\n";
-    std::fs::write(world.dir.path().join("packages/elpis-packages.manifest"), manifest).unwrap();
+    add_release(&world);
     let states = |hosts: Value| {
         let state =
             |host: &Value| format!("{} {}", host["name"].as_str().unwrap(), host["state"].as_str().unwrap());
