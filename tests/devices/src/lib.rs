@@ -24,7 +24,7 @@ pub use chromedriver::Chromedriver;
 pub use daemon::Daemon;
 pub use desktop::Desktop;
 pub use disk::disk_tempdir;
-pub use ports::free_address;
+pub use ports::{dev_cluster_ports, free_address};
 pub use process::{binaries_dir, free_port, unpacked_tool};
 pub use repeater::Repeater;
 pub use snmp_agent::{Recording, SnmpAgent};

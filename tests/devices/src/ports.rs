@@ -26,13 +26,25 @@ fn ports_in_use() -> HashSet<u16> {
     ports
 }
 
+/// Returns the number of this test among those that run concurrently.
+fn slot() -> Option<u32> {
+    std::env::var("NEXTEST_TEST_GLOBAL_SLOT").ok().map(|slot| slot.parse().unwrap())
+}
+
+/// Returns the environment variable that gives `elpis dev up` ports which no other test's cluster takes, even while this one is
+/// stopped. They lie between the fixed ports of the clusters in `tests/releases`.
+pub fn dev_cluster_ports() -> [(&'static str, String); 1] {
+    static CLUSTERS: AtomicU32 = AtomicU32::new(0);
+    let (slot, cluster) = (slot().unwrap_or_else(std::process::id), CLUSTERS.fetch_add(1, Ordering::Relaxed));
+    [("ELPIS_DEV_FIRST_PORT", (25_000 + slot % 8 * 600 + cluster % 12 * 50).to_string())]
+}
+
 /// Returns a loopback address that is free for both TCP and UDP, and that no outgoing connection can take
 /// before the server binds it.
 pub fn free_address() -> SocketAddr {
     static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
     // Test processes that run concurrently start at different offsets. Under nextest, each has its own slot.
-    let slot = std::env::var("NEXTEST_TEST_GLOBAL_SLOT").map(|slot| slot.parse::<u32>().unwrap());
-    let first = slot
+    let first = slot()
         .map_or(std::process::id().wrapping_mul(61), |slot| slot * PORTS_PER_SLOT + std::process::id() % 50);
     let in_use = ports_in_use();
     for _ in PORTS {

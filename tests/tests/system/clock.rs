@@ -73,6 +73,7 @@ impl Cluster {
         self.set_clock_error(error_s);
         let mut up = Command::new(program());
         up.args(["dev", "up", "--detach", "--dir"]).arg(self.dev.dir()).args(options);
+        up.envs(elpis_test_devices::dev_cluster_ports());
         up.env(
             "LD_PRELOAD",
             format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH),

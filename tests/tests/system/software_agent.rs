@@ -43,6 +43,7 @@ fn agent_reports_to_a_cluster() {
     let up = Command::new(program())
         .args(["dev", "up", "--detach", "--one-database", "--nodes", "1", "--agent", "--dir"])
         .arg(dev.dir())
+        .envs(elpis_test_devices::dev_cluster_ports())
         .env("TZ", CLUSTER_ZONE)
         .output()
         .unwrap();

@@ -20,6 +20,8 @@ const MAX_DIR_PATH_LEN: usize = 80;
 /// Ports to choose from. They are below the kernel's ephemeral range, so the ports of a stopped node stay
 /// free.
 const PORT_RANGE: std::ops::Range<u16> = 20_000..32_000;
+/// Selects the first port that is tried, so that a cluster keeps clear of those of stopped ones.
+const FIRST_PORT_VARIABLE: &str = "ELPIS_DEV_FIRST_PORT";
 
 /// Node names and ports of the cluster, as stored in `ports.json`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -257,7 +259,7 @@ impl Layout {
         let mut ports = if self.is_initialized() { self.ports()? } else { Ports::default() };
         let before = ports.clone();
         ports.version = VERSION;
-        let mut allocator = PortAllocator::new(&ports);
+        let mut allocator = PortAllocator::new(&ports)?;
         for node in ports.nodes.iter_mut().filter(|node| node.gate == 0) {
             node.gate = allocator.allocate()?;
         }
@@ -338,7 +340,7 @@ struct PortAllocator {
 }
 
 impl PortAllocator {
-    fn new(ports: &Ports) -> PortAllocator {
+    fn new(ports: &Ports) -> Result<PortAllocator> {
         let taken = ports
             .nodes
             .iter()
@@ -348,7 +350,19 @@ impl PortAllocator {
         // Start at a different port in each process, so that two clusters created at the same time do not
         // collide.
         let offset = std::process::id().wrapping_mul(97) % u32::from(PORT_RANGE.end - PORT_RANGE.start);
-        PortAllocator { taken, next: PORT_RANGE.start + u16::try_from(offset).unwrap_or(0) }
+        let next = match std::env::var(FIRST_PORT_VARIABLE) {
+            Err(_) => PORT_RANGE.start + u16::try_from(offset).unwrap_or(0),
+            Ok(text) => {
+                text.trim().parse().ok().filter(|port| PORT_RANGE.contains(port)).with_context(|| {
+                    format!(
+                        "{FIRST_PORT_VARIABLE} is {text:?}; set it to a port from {} to {}",
+                        PORT_RANGE.start,
+                        PORT_RANGE.end - 1
+                    )
+                })?
+            }
+        };
+        Ok(PortAllocator { taken, next })
     }
 
     fn allocate(&mut self) -> Result<u16> {

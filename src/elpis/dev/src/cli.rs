@@ -45,7 +45,7 @@ pub struct Up {
     #[arg(long, value_name = "DURATION", default_value_t = 120, value_parser = elpis_monitor::time::parse_duration)]
     pub(crate) within: u32,
     /// Number of nodes; a running cluster grows to this size. By default the current number, or 3 for a new
-    /// cluster
+    /// cluster. New nodes get free ports, from `ELPIS_DEV_FIRST_PORT` on if that is set
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=15))]
     pub(crate) nodes: Option<u8>,
     /// Add the last node as a witness, which votes but stores no monitoring data

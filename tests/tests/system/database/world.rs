@@ -63,6 +63,9 @@ impl DatabaseCluster {
     pub(crate) fn run(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.program);
         command.args(arguments).arg("--dir").arg(self.dir()).stdin(Stdio::null());
+        if arguments.starts_with(&["dev", "up"]) {
+            command.envs(elpis_test_devices::dev_cluster_ports());
+        }
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         let output = command.output().with_context(|| format!("cannot start {}", self.program.display()))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();

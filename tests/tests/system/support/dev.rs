@@ -119,8 +119,11 @@ impl DevCluster {
     }
 
     pub(crate) fn try_run(&self, arguments: &[&str]) -> (bool, String) {
-        let output =
-            Command::new(program()).args(arguments).arg("--dir").arg(self.dir.path()).output().unwrap();
+        let mut command = Command::new(program());
+        if arguments.starts_with(&["dev", "up"]) {
+            command.envs(elpis_test_devices::dev_cluster_ports());
+        }
+        let output = command.args(arguments).arg("--dir").arg(self.dir.path()).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         (output.status.success(), text + &String::from_utf8_lossy(&output.stderr))
     }
