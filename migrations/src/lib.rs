@@ -97,7 +97,7 @@ mod tests {
         (73, "e1d87ef4a7549685cba6e5da"),
         (74, "80e51cbb64f890deafd80f36"),
         (75, "96d94cce9f392702ff96100c"),
-        (76, "987400475b67cfaef7d62e2b"),
+        (76, "7da6d81f3cc103987b21d8e7"),
     ];
 
     /// Like `RELEASED`, for the history database.

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use elpis_access::Permission::{EnrollAgents, View};
 use elpis_api::common::PageQuery;
-use elpis_api::updates::{HostVersion, OrderedUpdates, UpdateSelection};
+use elpis_api::updates::{HostVersion, RequestedUpdates, UpdateSelection};
 use elpis_console_core::auth::Caller;
 use elpis_console_core::feature::{Feature, page};
 use elpis_console_core::http::error::ApiError;
@@ -18,7 +18,7 @@ use elpis_console_core::http::query::Query;
 use elpis_console_core::http::routing::{get, post};
 use elpis_monitor::self_monitoring::is_built_in;
 use elpis_monitor::state::UpdateState;
-use elpis_store::updates::{Host, OrderUpdates, Program, UpdateTarget};
+use elpis_store::updates::{Host, Program, RequestUpdates, UpdateTarget};
 use offers::Release;
 
 pub(super) static FEATURE: Feature = Feature {
@@ -38,10 +38,10 @@ operations! {
         .query::<PageQuery>().response::<Vec<HostVersion>>();
     START = op!("agent update start", POST "/api/v1/agent-updates/start", EnrollAgents, start_by_api, NO_PARAMS,
         "Have agents or pollers update themselves to the cluster's version, or repeat their failed updates")
-        .body::<UpdateSelection>().response::<OrderedUpdates>();
+        .body::<UpdateSelection>().response::<RequestedUpdates>();
     CANCEL = op!("agent update cancel", POST "/api/v1/agent-updates/cancel", EnrollAgents, cancel_by_api, NO_PARAMS,
         "Cancel pending and failed updates. A host that has begun its download continues")
-        .body::<UpdateSelection>().response::<OrderedUpdates>();
+        .body::<UpdateSelection>().response::<RequestedUpdates>();
 }
 
 const NO_RELEASE: &str = elpis_i18n::mark(
@@ -80,27 +80,27 @@ fn describe((state, host): (UpdateState, Host)) -> HostVersion {
     HostVersion { name: host.name, program, group, site, version: host.version, state, problem }
 }
 
-async fn order(
+async fn request(
     caller: &Caller,
     selection: UpdateSelection,
     version: Option<String>,
-) -> Result<OrderedUpdates, ApiError> {
+) -> Result<RequestedUpdates, ApiError> {
     let target = match (selection.group.trim(), selection.site.trim(), selection.all) {
         ("", "", true) => UpdateTarget::All,
         (group, "", false) if !group.is_empty() => UpdateTarget::Group(group.to_owned()),
         ("", site, false) if !site.is_empty() => UpdateTarget::Site(site.to_owned()),
         _ => return Err(ApiError::bad_request("select the hosts with exactly one of group, site and all")),
     };
-    let command = OrderUpdates { target, version };
+    let command = RequestUpdates { target, version };
     let (hosts, manual) = caller.execute(&command).await?.output;
-    Ok(OrderedUpdates { version: command.version.unwrap_or_default(), hosts, manual })
+    Ok(RequestedUpdates { version: command.version.unwrap_or_default(), hosts, manual })
 }
 
-async fn start(caller: &Caller, selection: UpdateSelection) -> Result<OrderedUpdates, ApiError> {
+async fn start(caller: &Caller, selection: UpdateSelection) -> Result<RequestedUpdates, ApiError> {
     let release = offers::release(caller.app())
         .await?
         .ok_or_else(|| ApiError::new(StatusCode::CONFLICT, NO_RELEASE))?;
-    order(caller, selection, Some(release.version)).await
+    request(caller, selection, Some(release.version)).await
 }
 
 async fn list(caller: Caller, Query(page): Query<PageQuery>) -> ApiResult {
@@ -114,5 +114,5 @@ async fn start_by_api(caller: Caller, body: Bytes) -> ApiResult {
 }
 
 async fn cancel_by_api(caller: Caller, body: Bytes) -> ApiResult {
-    Ok(json_response(&order(&caller, parse_body(&body)?, None).await?))
+    Ok(json_response(&request(&caller, parse_body(&body)?, None).await?))
 }

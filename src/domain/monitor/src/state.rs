@@ -91,9 +91,9 @@ states! {
 
     /// How an agent's or a poller's version compares with the cluster's packages.
     UpdateState {
-        /// It has refused the ordered update, or rolled it back.
+        /// It has refused the requested update, or rolled it back.
         Failed = "failed",
-        /// Its update is ordered.
+        /// Its update is requested.
         Pending = "pending",
         /// It is older, and accepts updates.
         Outdated = "outdated",

@@ -9,7 +9,7 @@ use std::io;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// An order fails after this many failed downloads or interrupted trials.
+/// A request fails after this many failed downloads or interrupted trials.
 const MAX_ATTEMPTS: u32 = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -62,15 +62,16 @@ impl Download {
 }
 
 impl Updater {
-    /// Returns the download that an offer calls for. There is none if its order has failed, now or earlier.
+    /// Returns the download that an offer calls for. There is none if its request has failed, now or earlier.
     pub fn accept(&self, offer: UpdateOffer) -> Option<Download> {
         let mut state = self.load();
-        let is_known = state.status.order == offer.order;
+        let is_known = state.status.request == offer.request;
         if crate::is_on_trial() || state.candidate.is_some() || (is_known && state.status.failure.is_some()) {
             return None;
         }
         if !is_known {
-            (state.status, state.failed_attempts) = (UpdateStatus { order: offer.order, failure: None }, 0);
+            (state.status, state.failed_attempts) =
+                (UpdateStatus { request: offer.request, failure: None }, 0);
         }
         let download = match self.release(&offer.manifest) {
             _ if state.failed_attempts >= MAX_ATTEMPTS => {

@@ -142,7 +142,9 @@ impl Updater {
             return Err(format!("it has crashed {MAX_CRASHES} times in a row; see the host's log"));
         }
         self.prune(state);
-        self.save(state);
+        if !self.save(state) {
+            return Err("its crashes cannot be counted; check the free disk space".to_owned());
+        }
         let error = exec(command(&release.path).env(VERSION_VARIABLE, &release.version));
         Err(format!("it does not start: {error}"))
     }

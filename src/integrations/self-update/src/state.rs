@@ -5,12 +5,15 @@ use elpis_agent_protocol::update::{MAX_FAILURE_CHARS, Manifest, UpdateStatus};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 const STATE_FILE: &str = "state.json";
 /// An update is rolled back after this many crashes, each within [`CRASH_INTERVAL_S`] of its start.
 pub(crate) const MAX_CRASHES: u32 = 3;
 const CRASH_INTERVAL_S: u64 = 600;
+/// Room in the state file for a failure's reason.
+const SPARE_BYTES: usize = 2 << 10;
 
 /// The state while it cannot be saved, so that the cluster learns of a failure on a full disk too.
 static UNSAVED: Mutex<Option<State>> = Mutex::new(None);
@@ -25,7 +28,7 @@ pub(crate) struct State {
     pub(crate) status: UpdateStatus,
     /// The seconds that the candidate has to report.
     pub(crate) trial_s: u64,
-    /// The number of failed downloads and interrupted trials of the current order.
+    /// The number of failed downloads and interrupted trials of the current request.
     pub(crate) failed_attempts: u32,
     /// The number of recent starts of the newest update that were followed by no orderly exit.
     pub(crate) unfinished_starts: u32,
@@ -53,6 +56,28 @@ impl State {
     }
 }
 
+/// Writes JSON and then blanks, up to `length` bytes.
+fn write_padded(mut file: File, content: &[u8], length: usize) -> io::Result<()> {
+    let blanks = length.checked_sub(content.len()).ok_or(ErrorKind::StorageFull)?;
+    file.write_all(&[content, &vec![b' '; blanks]].concat())?;
+    file.sync_all()
+}
+
+/// Replaces the state file atomically.
+fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let partial = path.with_added_extension("partial");
+    write_padded(File::create(&partial)?, content, content.len() + SPARE_BYTES)?;
+    fs::rename(partial, path)?;
+    path.parent().filter(|_| cfg!(unix)).map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+}
+
+/// Rewrites the state file in place, which most file systems allow even when they are full.
+fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
+    write_padded(file, content, length)
+}
+
 impl Updater {
     /// Reads the state. Without a readable one, the installed version runs, and the cluster offers the update again.
     pub(crate) fn load(&self) -> State {
@@ -66,7 +91,7 @@ impl Updater {
                 _ => {
                     let failure =
                         format!("cannot read {STATE_FILE} in {}: {error}", self.directory.display());
-                    State { status: UpdateStatus { order: 0, failure: Some(failure) }, ..State::default() }
+                    State { status: UpdateStatus { request: 0, failure: Some(failure) }, ..State::default() }
                 }
             }
         })
@@ -75,13 +100,10 @@ impl Updater {
     /// Returns whether the state was saved.
     pub(crate) fn save(&self, state: &State) -> bool {
         let path = self.directory.join(STATE_FILE);
-        let replace = || -> io::Result<()> {
-            let partial = path.with_added_extension("partial");
+        let write = || -> io::Result<()> {
+            let content = serde_json::to_vec(state)?;
             fs::create_dir_all(&self.directory)?;
-            let mut file = File::create(&partial)?;
-            file.write_all(&serde_json::to_vec(state)?)?;
-            file.sync_all()?;
-            fs::rename(partial, &path)
+            replace(&path, &content).or_else(|error| overwrite(&path, &content).or(Err(error)))
         };
         let log = |error: &io::Error| {
             (self.log)(
@@ -89,7 +111,7 @@ impl Updater {
                 &format!("cannot write {}: {error}; check the free disk space", path.display()),
             );
         };
-        let is_saved = replace().inspect_err(log).is_ok();
+        let is_saved = write().inspect_err(log).is_ok();
         *UNSAVED.lock().unwrap_or_else(PoisonError::into_inner) = (!is_saved).then(|| state.clone());
         is_saved
     }

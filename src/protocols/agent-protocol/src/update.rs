@@ -20,8 +20,8 @@ const MAX_VERSION_BYTES: usize = 40;
 /// A request to a host to update itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateOffer {
-    /// Identifies the operator's order. A host does not repeat one that has failed.
-    pub order: i64,
+    /// Identifies the operator's request. A host does not repeat one that has failed.
+    pub request: i64,
     /// The text of the [`Manifest`].
     pub manifest: String,
 }
@@ -30,8 +30,8 @@ pub struct UpdateOffer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UpdateStatus {
-    /// The last [order](UpdateOffer::order) that it has received; 0 = none.
-    pub order: i64,
+    /// The last [request](UpdateOffer::request) that it has received; 0 = none.
+    pub request: i64,
     /// Why it has refused that update, or rolled it back.
     pub failure: Option<String>,
 }

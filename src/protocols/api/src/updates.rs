@@ -17,7 +17,7 @@ pub struct HostVersion {
     pub site: String,
     /// The version that it runs.
     pub version: String,
-    /// `current`; `outdated`; `pending` or `failed` for an ordered update; or `manual` if it does not update itself.
+    /// `current`; `outdated`; `pending` or `failed` for a requested update; or `manual` if it does not update itself.
     pub state: String,
     /// Why its last update has failed; empty = it has not.
     pub problem: String,
@@ -38,7 +38,7 @@ pub struct UpdateSelection {
 /// The result of starting or cancelling updates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub struct OrderedUpdates {
+pub struct RequestedUpdates {
     /// The version to which the hosts update; empty for a cancellation.
     pub version: String,
     /// The number of hosts whose update was started or cancelled.

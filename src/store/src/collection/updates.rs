@@ -1,4 +1,4 @@
-//! The versions of agents and pollers, and the orders to update them. An order is part of its host's row.
+//! The versions of agents and pollers, and the requests to update them. A request is part of its host's row.
 
 use crate::admin::sites::{self, PollerStatus, find_site};
 use crate::db::command::{CommandScope, GroupTargets, writable_group};
@@ -24,7 +24,7 @@ const POLLER_RESTART_S: i64 = 120;
 macro_rules! enrolled_agents {
     () => {
         "SELECT i.agent_name, COALESCE(a.id_group, i.id_group), COALESCE(g.name, ''), i.version, COALESCE(c.status, ''), \
-         i.update_version, i.update_ordered_at FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name \
+         i.update_version, i.update_requested_at FROM tagent_identity i LEFT JOIN tagent a ON a.name=i.agent_name \
          LEFT JOIN tgroup g ON g.id_group=COALESCE(a.id_group, i.id_group) \
          LEFT JOIN tagent_config c ON c.agent_name=i.agent_name WHERE i.revoked=0"
     };
@@ -33,30 +33,30 @@ macro_rules! enrolled_agents {
 macro_rules! pollers {
     () => {
         "SELECT p.id, p.name, s.name, s.id_group, COALESCE(g.name, ''), p.last_seen, p.status, p.update_version, \
-         p.update_ordered_at FROM tpoller p JOIN tsite s ON s.id=p.id_site LEFT JOIN tgroup g ON g.id_group=s.id_group"
+         p.update_requested_at FROM tpoller p JOIN tsite s ON s.id=p.id_site LEFT JOIN tgroup g ON g.id_group=s.id_group"
     };
 }
 
 statements! {
     AGENTS = enrolled_agents!();
-    ORDERED_AGENTS = concat!(enrolled_agents!(), " AND i.update_version NOT IN ('', i.version)");
+    REQUESTED_AGENTS = concat!(enrolled_agents!(), " AND i.update_version NOT IN ('', i.version)");
     POLLERS = pollers!();
-    ORDERED_POLLERS = concat!(pollers!(), " WHERE p.update_version<>''");
+    REQUESTED_POLLERS = concat!(pollers!(), " WHERE p.update_version<>''");
     UNENROLLED_AGENTS = "SELECT a.name, a.id_group, COALESCE(g.name, ''), a.agent_version FROM tagent a \
         LEFT JOIN tgroup g ON g.id_group=a.id_group LEFT JOIN tagent_identity i ON i.agent_name=a.name \
         WHERE a.agent_version<>'' AND i.agent_name IS NULL";
-    AGENT_ORDER = "SELECT update_ordered_at FROM tagent_identity WHERE agent_name=? AND update_version=?";
-    /// The time identifies an order to its host, so it must differ from the last one.
-    ORDER_AGENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
+    AGENT_REQUEST = "SELECT update_requested_at FROM tagent_identity WHERE agent_name=? AND update_version=?";
+    /// The time identifies a request to its host, so it must differ from the last one.
+    REQUEST_FOR_AGENTS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin PATH '$')) v \
         STRAIGHT_JOIN tagent_identity i ON i.agent_name=v.name \
-        SET i.update_version=?, i.update_ordered_at=GREATEST(i.update_ordered_at+1, ?)";
-    ORDER_POLLERS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tpoller p ON p.id=v.id \
-        SET p.update_version=?, p.update_ordered_at=GREATEST(p.update_ordered_at+1, ?)";
+        SET i.update_version=?, i.update_requested_at=GREATEST(i.update_requested_at+1, ?)";
+    REQUEST_FOR_POLLERS = "UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id INT UNSIGNED PATH '$')) v STRAIGHT_JOIN tpoller p ON p.id=v.id \
+        SET p.update_version=?, p.update_requested_at=GREATEST(p.update_requested_at+1, ?)";
 }
 
 pub(crate) const ENTITY: Entity = Entity {
     statements: by_role! {
-        Worker: ORDERED_AGENTS, ORDERED_POLLERS;
+        Worker: REQUESTED_AGENTS, REQUESTED_POLLERS;
         Console: STATEMENTS;
     },
     ..Entity::EMPTY
@@ -96,21 +96,22 @@ pub struct Host {
     pub version: String,
     /// `None` = it does not update itself.
     pub status: Option<UpdateStatus>,
-    /// The version of its last order; empty = there is none, or it was cancelled.
-    pub ordered_version: String,
-    /// The time of that order, which identifies it.
-    pub ordered_at: i64,
+    /// The version of its last request; empty = there is none, or it was cancelled.
+    pub requested_version: String,
+    /// The time of that request, which identifies it.
+    pub requested_at: i64,
 }
 
 impl Host {
-    fn has_open_order(&self) -> bool {
-        self.status.is_some() && is_newer(&self.ordered_version, &self.version)
+    fn has_open_request(&self) -> bool {
+        self.status.is_some() && is_newer(&self.requested_version, &self.version)
     }
 
-    /// Returns whether its update has failed, and has been neither cancelled nor ordered again.
+    /// Returns whether its update has failed, and has been neither cancelled nor requested again.
     pub fn has_failed(&self) -> bool {
-        let is_failure = |status: &UpdateStatus| status.order == self.ordered_at && status.failure.is_some();
-        self.has_open_order() && self.status.as_ref().is_some_and(is_failure)
+        let is_failure =
+            |status: &UpdateStatus| status.request == self.requested_at && status.failure.is_some();
+        self.has_open_request() && self.status.as_ref().is_some_and(is_failure)
     }
 
     /// Returns its state while the cluster has packages of the version `latest`.
@@ -120,7 +121,7 @@ impl Host {
             _ if self.has_failed() => UpdateState::Failed,
             _ if !is_newer(latest, &self.version) => UpdateState::Current,
             None => UpdateState::Manual,
-            Some(_) if self.ordered_version == latest => UpdateState::Pending,
+            Some(_) if self.requested_version == latest => UpdateState::Pending,
             Some(_) => UpdateState::Outdated,
         }
     }
@@ -131,27 +132,27 @@ impl Host {
     }
 }
 
-/// Returns the ID and the order of each poller that should update to `latest` now. In a site, one does at a time, so that the
+/// Returns the ID and the request of each poller that should update to `latest` now. In a site, one does at a time, so that the
 /// others cover for it.
 pub fn due_pollers(hosts: &[Host], latest: &str, now: i64) -> Vec<(u32, i64)> {
     let mut due = Vec::from_iter(hosts.iter().filter_map(|host| match &host.program {
         Program::Poller { id, site, last_seen }
             if host.state(latest) == UpdateState::Pending && (now - last_seen).abs() <= POLLER_RESTART_S =>
         {
-            let has_started = host.status.as_ref().is_some_and(|status| status.order == host.ordered_at);
-            Some((site, !has_started, *id, host.ordered_at))
+            let has_started = host.status.as_ref().is_some_and(|status| status.request == host.requested_at);
+            Some((site, !has_started, *id, host.requested_at))
         }
         _ => None,
     }));
     due.sort_unstable();
     due.dedup_by_key(|(site, ..)| *site);
-    due.into_iter().map(|(.., id, order)| (id, order)).collect()
+    due.into_iter().map(|(.., id, request)| (id, request)).collect()
 }
 
 async fn read_agents(c: &mut MySqlConnection, statement: &'static str) -> Result<Vec<Host>, sqlx::Error> {
     let rows: Vec<(String, u32, String, String, String, String, i64)> =
         sqlx::query_as(statement).fetch_all(c).await?;
-    let host = |(name, group, group_name, version, status, ordered_version, ordered_at): (
+    let host = |(name, group, group_name, version, status, requested_version, requested_at): (
         _,
         _,
         _,
@@ -163,19 +164,21 @@ async fn read_agents(c: &mut MySqlConnection, statement: &'static str) -> Result
         // It is empty until the agent's first poll.
         let status = serde_json::from_str::<ConfigStatus>(&status).unwrap_or_default().updates;
         let (program, group) = (Program::Agent, GroupId(group));
-        Host { program, name, group, group_name, version, status, ordered_version, ordered_at }
+        Host { program, name, group, group_name, version, status, requested_version, requested_at }
     };
     Ok(rows.into_iter().map(host).collect())
 }
 
 async fn read_pollers(c: &mut MySqlConnection, statement: &'static str) -> Result<Vec<Host>, sqlx::Error> {
     type Row = (u32, String, String, u32, String, i64, String, String, i64);
-    let host = |(id, name, site, group, group_name, last_seen, status, ordered_version, ordered_at): Row| {
-        // It is empty until the first connection.
-        let PollerStatus { version, updates: status, .. } = serde_json::from_str(&status).unwrap_or_default();
-        let (program, group) = (Program::Poller { id, site, last_seen }, GroupId(group));
-        Host { program, name, group, group_name, version, status, ordered_version, ordered_at }
-    };
+    let host =
+        |(id, name, site, group, group_name, last_seen, status, requested_version, requested_at): Row| {
+            // It is empty until the first connection.
+            let PollerStatus { version, updates: status, .. } =
+                serde_json::from_str(&status).unwrap_or_default();
+            let (program, group) = (Program::Poller { id, site, last_seen }, GroupId(group));
+            Host { program, name, group, group_name, version, status, requested_version, requested_at }
+        };
     Ok(sqlx::query_as(statement).fetch_all(c).await?.into_iter().map(host).collect())
 }
 
@@ -203,30 +206,30 @@ impl Store {
         Ok(hosts)
     }
 
-    /// Returns the pollers for which an update was ordered.
+    /// Returns the pollers for which an update was requested.
     #[boxed]
-    pub async fn ordered_pollers(&self) -> Result<Vec<Host>, StoreError> {
+    pub async fn poller_update_requests(&self) -> Result<Vec<Host>, StoreError> {
         read!(self, "reading the pollers' updates", |c| {
-            Ok(until_migrated::<76, _>(read_pollers(c, ORDERED_POLLERS).await)?)
+            Ok(until_migrated::<76, _>(read_pollers(c, REQUESTED_POLLERS).await)?)
         })
     }
 
-    /// Returns the hosts that do not run the version that was ordered for them.
+    /// Returns the hosts that do not run the version that was requested for them.
     #[boxed]
     pub async fn open_updates(&self) -> Result<Vec<Host>, StoreError> {
         let mut hosts: Vec<Host> = read!(self, "reading the agents' updates", |c| {
-            Ok(until_migrated::<76, _>(read_agents(c, ORDERED_AGENTS).await)?)
+            Ok(until_migrated::<76, _>(read_agents(c, REQUESTED_AGENTS).await)?)
         })?;
-        hosts.extend(self.ordered_pollers().await?);
-        hosts.retain(Host::has_open_order);
+        hosts.extend(self.poller_update_requests().await?);
+        hosts.retain(Host::has_open_request);
         Ok(hosts)
     }
 
-    /// Returns the order to update an agent to this version, if there is one.
+    /// Returns the request to update an agent to this version, if there is one.
     #[boxed]
-    pub async fn agent_update_order(&self, agent: &str, version: &str) -> Result<Option<i64>, StoreError> {
+    pub async fn agent_update_request(&self, agent: &str, version: &str) -> Result<Option<i64>, StoreError> {
         read!(self, "reading an agent's update", |c| {
-            let query = sqlx::query_scalar(AGENT_ORDER).bind(agent).bind(version);
+            let query = sqlx::query_scalar(AGENT_REQUEST).bind(agent).bind(version);
             Ok(until_migrated::<76, _>(query.fetch_optional(c).await)?)
         })
     }
@@ -236,11 +239,11 @@ impl ScopedStore {
     scoped_reads! {
         Store, |store| store;
         host_versions() -> Result<Vec<Host>, StoreError>;
-        agent_update_order(agent: &str, version: &str) -> Result<Option<i64>, StoreError>;
+        agent_update_request(agent: &str, version: &str) -> Result<Option<i64>, StoreError>;
     }
 }
 
-/// The hosts that an order is for.
+/// The hosts that a request is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpdateTarget {
     /// All that the caller may change.
@@ -251,9 +254,9 @@ pub enum UpdateTarget {
     Site(String),
 }
 
-/// Orders updates, or cancels them. A failed update that is ordered again is repeated.
+/// Requests updates, or cancels them. A failed update that is requested again is repeated.
 #[derive(Clone, Debug)]
-pub struct OrderUpdates {
+pub struct RequestUpdates {
     /// The hosts.
     pub target: UpdateTarget,
     /// The version of the cluster's packages; `None` cancels.
@@ -261,10 +264,10 @@ pub struct OrderUpdates {
 }
 
 #[async_trait]
-impl Command for OrderUpdates {
-    /// The number of hosts whose order has changed, and of older ones that do not update themselves.
+impl Command for RequestUpdates {
+    /// The number of hosts whose request has changed, and of older ones that do not update themselves.
     type Output = (usize, usize);
-    const DESCRIPTION: &'static str = "ordering updates";
+    const DESCRIPTION: &'static str = "requesting updates";
 
     fn group_targets(&self) -> GroupTargets {
         GroupTargets::CheckedByCommand
@@ -293,7 +296,7 @@ impl Command for OrderUpdates {
         let version = self.version.as_deref().unwrap_or_default();
         let manual = hosts.iter().filter(|host| host.state(version) == UpdateState::Manual).count();
         hosts.retain(|host| match &self.version {
-            None => host.has_open_order(),
+            None => host.has_open_request(),
             Some(_) => matches!(host.state(version), UpdateState::Outdated | UpdateState::Failed),
         });
         if hosts.is_empty() {
@@ -306,7 +309,7 @@ impl Command for OrderUpdates {
                 _ => agents.push(json!(host.name)),
             }
         }
-        for (statement, keys) in [(ORDER_AGENTS, agents), (ORDER_POLLERS, pollers)] {
+        for (statement, keys) in [(REQUEST_FOR_AGENTS, agents), (REQUEST_FOR_POLLERS, pollers)] {
             sqlx::query(statement)
                 .bind(Value::from(keys).to_string())
                 .bind(version)
@@ -328,28 +331,28 @@ impl Command for OrderUpdates {
 mod tests {
     use super::*;
 
-    fn ordered(status_order: i64, failure: Option<&str>) -> Host {
-        let status = Some(UpdateStatus { order: status_order, failure: failure.map(str::to_owned) });
+    fn requested(status_request: i64, failure: Option<&str>) -> Host {
+        let status = Some(UpdateStatus { request: status_request, failure: failure.map(str::to_owned) });
         Host {
             version: "0.5.0".into(),
             status,
-            ordered_version: "0.6.0".into(),
-            ordered_at: 7,
+            requested_version: "0.6.0".into(),
+            requested_at: 7,
             ..Host::default()
         }
     }
 
     #[test]
-    fn a_failure_counts_until_it_is_ordered_again_cancelled_or_overtaken() {
-        let failed = ordered(7, Some("crashed"));
+    fn a_failure_counts_until_it_is_requested_again_cancelled_or_overtaken() {
+        let failed = requested(7, Some("crashed"));
         for (host, latest, state) in [
             (failed.clone(), "0.6.0", UpdateState::Failed),
             (failed.clone(), "0.7.0", UpdateState::Failed),
-            (Host { ordered_at: 8, ..failed.clone() }, "0.6.0", UpdateState::Pending),
-            (Host { ordered_version: String::new(), ..failed.clone() }, "0.6.0", UpdateState::Outdated),
+            (Host { requested_at: 8, ..failed.clone() }, "0.6.0", UpdateState::Pending),
+            (Host { requested_version: String::new(), ..failed.clone() }, "0.6.0", UpdateState::Outdated),
             (Host { version: "0.6.0".into(), ..failed.clone() }, "0.6.0", UpdateState::Current),
             (Host { status: None, ..failed }, "0.6.0", UpdateState::Manual),
-            (ordered(0, None), "0.7.0", UpdateState::Outdated),
+            (requested(0, None), "0.7.0", UpdateState::Outdated),
         ] {
             assert_eq!(host.state(latest), state, "{host:?}");
         }
@@ -362,12 +365,12 @@ mod tests {
             ..host
         };
         let hosts = [
-            poller(1, "a", 0, ordered(0, None)),
-            poller(2, "a", 1_000, ordered(7, Some("crashed"))),
-            poller(3, "a", 1_000, ordered(0, None)),
-            poller(4, "a", 1_000, ordered(0, None)),
-            poller(5, "b", 1_000, ordered(0, None)),
-            poller(6, "b", 970, ordered(7, None)),
+            poller(1, "a", 0, requested(0, None)),
+            poller(2, "a", 1_000, requested(7, Some("crashed"))),
+            poller(3, "a", 1_000, requested(0, None)),
+            poller(4, "a", 1_000, requested(0, None)),
+            poller(5, "b", 1_000, requested(0, None)),
+            poller(6, "b", 970, requested(7, None)),
         ];
         assert_eq!(due_pollers(&hosts, "0.6.0", 1_000), [(3, 7), (6, 7)]);
     }

@@ -172,7 +172,7 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
         Vec::from_iter(lines.inspect(|line| log.write_all(format!("{line}\n").as_bytes()).unwrap()))
     });
     let began = dev.count("SELECT UNIX_TIMESTAMP()");
-    let order = |verb| {
+    let request = |verb| {
         [["--group", "Canary"], ["--site", "branch"]]
             .map(|[option, name]| dev.json(&["agent", "update", verb, option, name])["hosts"].clone())
     };
@@ -186,11 +186,11 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
     wait_for_warning(true);
 
     publish(&dev, "90.0.0", "release.pem", ONLY_STARTS);
-    assert_eq!(order("start"), [1, 2]);
+    assert_eq!(request("start"), [1, 2]);
     wait_for_hosts(&dev, &updated, ("failed", installed), "rolled back version 90.0.0, which did not report");
 
     publish(&dev, "90.0.1", "release.pem", WORKS);
-    assert_eq!(order("start"), [1, 2]);
+    assert_eq!(request("start"), [1, 2]);
     wait_for_hosts(&dev, &updated, ("current", "90.0.1"), "");
     wait_for_hosts(&dev, &["later"], ("outdated", installed), "");
     wait_for_hosts(&dev, &["unwilling"], ("manual", installed), "");
@@ -212,7 +212,7 @@ fn agents_and_pollers_update_themselves_and_roll_back_without_losing_data() {
         ("failed", "90.0.1"),
         "rolled back version 90.0.2: it has crashed 3 times",
     );
-    assert_eq!(order("cancel"), [1, 0]);
+    assert_eq!(request("cancel"), [1, 0]);
     wait_for_warning(false);
 
     drop(stop_logging);

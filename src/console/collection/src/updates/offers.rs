@@ -1,4 +1,4 @@
-//! Offers this node's release to the hosts whose update is ordered.
+//! Offers this node's release to the hosts whose update is requested.
 
 use elpis_agent_protocol::update::{
     MANIFEST_FILE, MAX_FAILURE_CHARS, Manifest, UpdateOffer, UpdateStatus, is_newer,
@@ -12,6 +12,7 @@ use elpis_store::updates::due_pollers;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io::ErrorKind;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// A node makes one offer to agents in this time, so that their downloads do not crowd out reports.
@@ -37,6 +38,22 @@ pub(super) async fn release(app: &App) -> Result<Option<Release>, ApiError> {
     };
     let version = Manifest::parse(&manifest).map_err(|error| unreadable(error.to_string()))?.version;
     Ok(Some(Release { version, manifest }))
+}
+
+/// Whether this node's manifest was damaged when it was last read.
+#[derive(Default)]
+struct DamagedManifest(AtomicBool);
+
+/// Like [`release`], but only logs an error, which must not stop the hosts' configurations. Their updates become overdue.
+async fn offered_release(app: &App) -> Option<Release> {
+    let release = release(app).await;
+    let was_damaged = app.state::<DamagedManifest>().0.swap(release.is_err(), Ordering::Relaxed);
+    release.unwrap_or_else(|error| {
+        if !was_damaged {
+            tracing::error!(why = error.message, "this node cannot offer updates to agents and pollers");
+        }
+        None
+    })
 }
 
 /// Limits the text that a host controls.
@@ -69,18 +86,17 @@ pub(crate) async fn for_agent(
     agent: &EnrolledAgent,
     status: &UpdateStatus,
 ) -> Result<Option<UpdateOffer>, ApiError> {
-    // The page of versions shows a damaged manifest. It must not stop the agents' configurations.
-    let release = release(app).await.unwrap_or_default();
+    let release = offered_release(app).await;
     let Some(Release { version, manifest }) =
         release.filter(|one| is_newer(&one.version, &agent.identity.version))
     else {
         return Ok(None);
     };
-    let order = agent.store().agent_update_order(&agent.identity.name, &version).await?;
-    let order = order.filter(|order| *order != status.order || status.failure.is_none());
-    Ok(order
+    let request = agent.store().agent_update_request(&agent.identity.name, &version).await?;
+    let request = request.filter(|request| *request != status.request || status.failure.is_none());
+    Ok(request
         .filter(|_| app.state::<Offers>().take(Instant::now()))
-        .map(|order| UpdateOffer { order, manifest }))
+        .map(|request| UpdateOffer { request, manifest }))
 }
 
 /// Returns the offers that are due, by the ID of the poller. `connected` are those of this node.
@@ -92,15 +108,18 @@ pub(crate) async fn for_pollers(
     if connected.iter().all(|one| one.status.updates.is_none()) {
         return Ok(HashMap::new());
     }
-    let release = release(app).await.unwrap_or_default();
+    let release = offered_release(app).await;
     let is_needed = |release: &Release| {
         connected
             .iter()
             .any(|one| one.status.updates.is_some() && is_newer(&release.version, &one.status.version))
     };
     let Some(Release { version, manifest }) = release.filter(is_needed) else { return Ok(HashMap::new()) };
-    let due = due_pollers(&store.ordered_pollers().await?, &version, app.now());
-    Ok(due.into_iter().map(|(id, order)| (id, UpdateOffer { order, manifest: manifest.clone() })).collect())
+    let due = due_pollers(&store.poller_update_requests().await?, &version, app.now());
+    Ok(due
+        .into_iter()
+        .map(|(id, request)| (id, UpdateOffer { request, manifest: manifest.clone() }))
+        .collect())
 }
 
 #[cfg(test)]

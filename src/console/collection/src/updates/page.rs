@@ -171,6 +171,6 @@ pub(super) async fn cancel(
     view: View,
     CsrfForm(form): CsrfForm<SettingValues>,
 ) -> Result<Response, ErrorPage> {
-    let hosts = super::order(&view.caller, selection(form), None).await?.hosts;
+    let hosts = super::request(&view.caller, selection(form), None).await?.hosts;
     Ok(flash::redirect_with_text(&view, PATH, &tr!("Updates cancelled: {hosts}.")))
 }

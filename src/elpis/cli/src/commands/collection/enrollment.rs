@@ -5,7 +5,7 @@ use crate::commands::io::table::print_list;
 use crate::commands::io::time::format_utc;
 use crate::output;
 use elpis_api::enrollment::{AgentKeyStatus, CreatedEnrollmentToken};
-use elpis_api::updates::{HostVersion, OrderedUpdates};
+use elpis_api::updates::{HostVersion, RequestedUpdates};
 use elpis_monitor::format::count_of;
 use serde_json::json;
 
@@ -60,11 +60,10 @@ pub(super) fn specs() -> Vec<Spec> {
         Spec::new("agent update start")
             .example("--group Servers")
             .needs(NO_SELECTION)
-            .lines(|_, ordered: OrderedUpdates| describe_order(&ordered)),
-        Spec::new("agent update cancel")
-            .example("--site branch-1")
-            .needs(NO_SELECTION)
-            .says(|_, ordered: OrderedUpdates| format!("{} cancelled", count_of(ordered.hosts, "update"))),
+            .lines(|_, requested: RequestedUpdates| describe_request(&requested)),
+        Spec::new("agent update cancel").example("--site branch-1").needs(NO_SELECTION).says(
+            |_, requested: RequestedUpdates| format!("{} cancelled", count_of(requested.hosts, "update")),
+        ),
     ]
 }
 
@@ -81,7 +80,7 @@ fn print_notes(created: &CreatedEnrollmentToken) {
     ));
 }
 
-fn describe_order(OrderedUpdates { version, hosts, manual }: &OrderedUpdates) -> Vec<String> {
+fn describe_request(RequestedUpdates { version, hosts, manual }: &RequestedUpdates) -> Vec<String> {
     let started = match hosts {
         0 => format!("no further host can be updated to version {version}; pollers are selected by --site"),
         _ => format!(
