@@ -16,7 +16,7 @@ const TOKEN_FILE: &str = "/run/elpis-setup/poller.token";
 const STATUS_FILE: &str = "/run/elpis-poller/status";
 /// A new version must stay connected for this long.
 const MIN_CONNECTION_TIME: Duration = Duration::from_secs(60);
-/// Exists from a poller's enrollment until it is revoked.
+/// Exists from a poller's first enrollment on. A revoked one still has its buffer.
 const ENROLLED_FILE: &str = "/var/lib/elpis/poller/state.json";
 
 /// Returns the reason why the machine is no poller, although its settings say so.

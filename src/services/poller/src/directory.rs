@@ -63,14 +63,16 @@ impl Directory {
         self.write(name, &serde_json::to_vec(value).map_err(PollerError::file(&self.path(name)))?)
     }
 
-    /// Deletes all that belongs to the current enrollment. The identity goes last, so that this is repeated after a crash.
-    pub(crate) fn erase(&self) -> Result<(), PollerError> {
+    pub(crate) fn remove(&self, name: &str) -> Result<(), PollerError> {
+        let path = self.path(name);
+        if_exists(fs::remove_file(&path)).map(drop).map_err(PollerError::file(&path))
+    }
+
+    /// Deletes all that has not been delivered.
+    pub(crate) fn remove_buffers(&self) -> Result<(), PollerError> {
         for buffer in [BUFFER, TRAPS].map(|name| self.path(name)) {
             if_exists(fs::remove_dir_all(&buffer)).map_err(PollerError::file(&buffer))?;
         }
-        for path in [CHECKS, STATE, IDENTITY].map(|name| self.path(name)) {
-            if_exists(fs::remove_file(&path)).map_err(PollerError::file(&path))?;
-        }
-        Ok(())
+        self.remove(STATE)
     }
 }

@@ -1,7 +1,7 @@
 //! The poller's key, and its enrollment.
 
 use crate::dial::{DialError, Dialer};
-use crate::directory::{Directory, IDENTITY};
+use crate::directory::{CHECKS, Directory, IDENTITY};
 use crate::status::StatusFile;
 use crate::{Config, PollerError};
 use elpis_agent_protocol::SigningKey;
@@ -22,6 +22,15 @@ pub(crate) struct Identity {
     /// `None` until the cluster has confirmed it. The key is saved first, so that a retry does not enroll a second one.
     enrollment: Option<Enrollment>,
     pub(crate) cluster: ClusterAccess,
+    /// Whom the buffers are for, between two enrollments.
+    former: Option<FormerEnrollment>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct FormerEnrollment {
+    site: String,
+    /// The pins of the cluster's certificates.
+    pins: Vec<String>,
 }
 
 fn crypto_error(error: impl std::fmt::Display) -> PollerError {
@@ -31,7 +40,12 @@ fn crypto_error(error: impl std::fmt::Display) -> PollerError {
 impl Identity {
     fn generate() -> Result<Identity, PollerError> {
         let key = SigningKey::generate().and_then(|key| key.to_pkcs8()).map_err(crypto_error)?;
-        Ok(Identity { key: hex::encode(key), enrollment: None, cluster: ClusterAccess::default() })
+        Ok(Identity {
+            key: hex::encode(key),
+            enrollment: None,
+            cluster: ClusterAccess::default(),
+            former: None,
+        })
     }
 
     pub(crate) fn dialer(&self, config: &Config) -> Result<Dialer, PollerError> {
@@ -49,6 +63,16 @@ fn read_token(path: PathBuf) -> Result<Token, PollerError> {
     let mut bytes = Vec::new();
     source.take(MAX_TOKEN_FILE_BYTES).read_to_end(&mut bytes).map_err(PollerError::file(&path))?;
     Token::parse(&String::from_utf8_lossy(&bytes)).ok_or(PollerError::InvalidToken(path))
+}
+
+/// Deletes the key and the checks, which contain the site's credentials. The buffers wait for another enrollment in the same site,
+/// because the cluster may only have been restored from a backup that lacks this poller.
+pub(crate) fn end_enrollment(directory: &Directory) -> Result<(), PollerError> {
+    directory.remove(CHECKS)?;
+    let former = directory.read_json(IDENTITY)?.and_then(|Identity { enrollment, cluster, .. }| {
+        Some(FormerEnrollment { site: enrollment?.site, pins: cluster.pins })
+    });
+    directory.write_json(IDENTITY, &Identity { former, ..Identity::generate()? })
 }
 
 /// Returns the identity in the directory. If it has none, enrolls, and retries while the cluster cannot be reached.
@@ -83,6 +107,12 @@ pub(crate) async fn load_or_enroll(
         }
     };
     tracing::info!(site = enrollment.site, name = enrollment.name, "enrolled");
+    if let Some(FormerEnrollment { site, pins }) = identity.former.take()
+        && (site != enrollment.site || !identity.cluster.pins.iter().any(|pin| pins.contains(pin)))
+    {
+        tracing::warn!(site, "discarding what was buffered for another site or cluster");
+        directory.remove_buffers()?;
+    }
     identity.enrollment = Some(enrollment);
     directory.write_json(IDENTITY, &identity)?;
     Ok(identity)

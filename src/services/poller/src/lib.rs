@@ -176,8 +176,7 @@ async fn enroll_and_run(
     let Some(identity) = enrolled.transpose()? else { return Ok(Exit::Stopped) };
     let result = Box::pin(engine::run(config, &directory, identity, status, stop)).await;
     if let Err(PollerError::Refused(_)) = &result {
-        // The checks contain the site's credentials.
-        directory.erase()?;
+        identity::end_enrollment(&directory)?;
     }
     result
 }

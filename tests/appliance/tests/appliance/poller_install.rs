@@ -90,7 +90,8 @@ fn check_package(machine: &Container, api: &Api) {
     machine.wait_until("the revoked poller stays stopped", TIMEOUT, || {
         machine.try_run("systemctl is-active elpis-poller").1.trim() == "inactive"
     });
-    assert_eq!(machine.run("ls -A /var/lib/elpis-poller").trim(), "updates");
+    let files = machine.run("ls -A /var/lib/elpis-poller");
+    assert!(files.contains("buffer") && !files.contains("checks"), "{files}");
     let output = install(api.post("/api/v1/sites/branch/token", &json!({ "server": "10.9.0.1" })), "");
     assert!(output.contains("of the site branch is running"), "{output}");
 

@@ -422,6 +422,8 @@ async fn restores_without_the_data_key_and_recovers_it() {
     ] {
         assert!(output.contains(part), "{output}");
     }
+    let check = new.json(&["check", "add", "tcp 127.0.0.1:9", "--agent", "after-the-restore"]).unwrap();
+    assert!(check["id"].as_u64() > Some(1_000_000), "a poller's buffer may have any lower ID: {check}");
     let remote = ["backup", "list", "--from", "s3://site/elpis"];
     assert_fails(&new, &remote, "cannot decrypt the setting s3_secret_key");
     new.run(&["secret", "recover", "--key", &old_key]).unwrap();

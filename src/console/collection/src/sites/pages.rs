@@ -140,7 +140,7 @@ pub(super) async fn confirm_revocation(
             header { h1 #sheet-title { (title) } }
             div.pad {
                 (view.csrf())
-                p { "It will be disconnected, and its buffered results are lost. If it was compromised, also change the credentials of the site's checks." }
+                p { "It will be disconnected, and will delete its checks. If it was compromised, also change the credentials of the site's checks." }
                 div.tools {
                     button.button.danger disabled[!view.writable] { "Revoke poller" }
                     a.button.quiet href=(page_path(&site)) data-close { "Cancel" }

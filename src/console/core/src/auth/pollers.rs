@@ -17,7 +17,7 @@ use std::sync::Arc;
 static ENROLL: Operation = Operation::without_api("poller enroll", ManageCluster);
 static REPORT: Operation = Operation::without_api("poller report", ManageCluster);
 
-/// Returns the response at which a poller gives up and deletes its data. No other part of any version has this status.
+/// Returns the response at which a poller gives up and deletes its checks. No other part of any version has this status.
 fn refused(message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::GONE, message)
 }
@@ -36,7 +36,7 @@ impl EnrolledPoller {
     pub async fn authenticate(app: &Arc<App>, request: &SignedRequest) -> Result<EnrolledPoller, ApiError> {
         let Some((id, name, site, site_pollers)) = app.db.store()?.poller_by_key(&request.key).await? else {
             return Err(refused(
-                "its key has been revoked, or its site deleted; enroll it with a new token from `elpis site token SITE`",
+                "it has been revoked, or a restored backup lacks it; enroll it with a new token from `elpis site token SITE`",
             ));
         };
         let name = qualify(&name, &site);

@@ -14,12 +14,13 @@ const OWNED_ACTIVITIES: [(&str, &str); 4] = [
     ("discovery", "tdiscovery_task"),
 ];
 /// What can be revoked: its name, its table, the rows that are not revoked, and the command that lists them.
-const REVOCABLE: [(&str, &str, &str, &str); 5] = [
+const REVOCABLE: [(&str, &str, &str, &str); 6] = [
     ("API tokens", "tapi_token", "TRUE", "token list"),
     ("Share links", "tshare_link", "TRUE", "share list"),
     ("Status pages", "tstatus_page", "TRUE", "status-page list"),
     ("Enrollment tokens", "tenrollment_token", "revoked=0", "agent token list"),
     ("Agent identities", "tagent_identity", "revoked=0", "agent identity list"),
+    ("Pollers", "tpoller", "TRUE", "site list"),
 ];
 const NO_SUCH_TABLE: &str = "42S02";
 

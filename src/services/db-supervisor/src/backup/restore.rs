@@ -46,6 +46,9 @@ const DELETE_PROCESS_STATE: &str = "DROP DATABASE IF EXISTS elpis_group; \
     DELETE FROM elpis.cluster_fence; \
     DELETE FROM elpis.tconfig WHERE token='reporting_schema'; \
     DELETE FROM elpis.tsession";
+/// Pollers may have buffered results of modules that were added after the backup. New modules must not get their IDs.
+const SKIP_MODULE_IDS: &str = "SELECT CONCAT('ALTER TABLE elpis.tagent_module AUTO_INCREMENT=', auto_increment+1000000) INTO @skip \
+    FROM information_schema.tables WHERE table_schema='elpis' AND table_name='tagent_module'; EXECUTE IMMEDIATE @skip";
 
 /// Summary of the current contents of a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -178,6 +181,7 @@ async fn prepare_for_cluster(conn: &mut MySqlConnection, id: &str) -> Result<(),
              GRANT ALL PRIVILEGES ON *.* TO {user}@'localhost' WITH GRANT OPTION"
         ),
         DELETE_PROCESS_STATE.to_owned(),
+        SKIP_MODULE_IDS.to_owned(),
         format!("UPDATE elpis.trun_ledger SET writer=LEFT(CONCAT({}, '/', writer), 150)", quoted(id)?),
     ];
     for text in statements {
