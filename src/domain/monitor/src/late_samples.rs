@@ -266,6 +266,11 @@ impl RecentSeries {
         Ok(LateSampleChanges { rows, marks, value, gap, newest, last_stored })
     }
 
+    /// Returns the gap into which a polled sample at `time` falls. There is none for one that is stored already.
+    pub fn gap_at(&self, time: i64) -> Option<DataGap> {
+        self.gap_around(time, false).filter(|gap| gap.before.time < time)
+    }
+
     /// Returns the samples on either side of `time`, if it is certain that there is none between them.
     fn gap_around(&self, time: i64, stores_every_sample: bool) -> Option<DataGap> {
         let sample = |(at, point): (&SampleKey, &Point)| point.to_mark(at.0).sample;

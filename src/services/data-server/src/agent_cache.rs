@@ -108,6 +108,8 @@ pub(crate) struct CachedSeries {
     pub(crate) last_merged: i64,
     /// The latest row of late statuses, which the next late sample may extend.
     pub(crate) last_status: Option<(std::ops::Range<i64>, Status)>,
+    /// The end of the latest gap that was long enough for a lost site, if a poller has begun to fill one.
+    pub(crate) long_gap_end: i64,
 }
 
 /// The site or the nodes to which an agent's checks are limited.

@@ -33,21 +33,55 @@ fn the_results_of_a_poller_that_returns_late_enter_the_history() {
     target.serve(&dev, true, AGENT_COUNT);
     links[0].restore();
     wait_for_runners(&dev, "branch", &["first"]);
-    let with_outage = |table: &str, condition: &str| {
+    let with_outage = |dev: &DevCluster, table: &str, condition: &str| {
         dev.count(&format!("SELECT COUNT(DISTINCT id_agent_module) FROM {table} JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND {condition}"))
     };
-    let in_samples = || with_outage("tagent_data", "data=0");
-    let of_first = in_samples();
+    let of_first = with_outage(&dev, "tagent_data", "data=0");
     assert!((1..AGENT_COUNT as i64).contains(&of_first), "{of_first}");
+    // The next data server knows the gaps only from the database.
+    dev.run(&["dev", "stop", "n1"]);
+    let dev = dev.with_all_nodes();
+    target.serve(&dev, true, 2 * AGENT_COUNT);
     links[1].restore();
+    let in_samples = || with_outage(&dev, "tagent_data", "data=0");
     dev.wait_until("all checks have the outage", TIMEOUT, || in_samples() == AGENT_COUNT as i64);
-    assert_eq!(with_outage("tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
+    assert_eq!(with_outage(&dev, "tstatus_late l", "l.status=1"), AGENT_COUNT as i64 - of_first);
     let others = "SELECT COUNT(DISTINCT id_agent_module) FROM tagent_data JOIN tagent_module m USING (id_agent_module) \
         WHERE (m.name='port' OR m.name LIKE 'exporter:%') AND data=0";
     dev.wait_until("refused connections and series have it too", TIMEOUT, || {
         dev.count(others) == 2 * AGENT_COUNT as i64
     });
     wait_for_runners(&dev, "branch", &["first", "second"]);
+}
+
+#[test]
+#[ignore = "takes half a minute: make test-faults"]
+fn a_poller_that_a_restored_backup_lacks_keeps_its_buffer_for_its_site() {
+    let (dev, link, target) = (DevCluster::up(&["--nodes", "1"]), Link::start(), Target::start());
+    let token = add_site(&dev, "branch");
+    add_checks(&dev, "branch", &target, AGENT_COUNT);
+    let mut poller = Poller::start(&dev, &link, &token, "first");
+    let buffer_an_outage_and_enroll = |poller: &mut Poller, token: &str| {
+        wait_for_runners(&dev, "branch", &["first"]);
+        link.cut();
+        target.serve(&dev, false, 2 * AGENT_COUNT);
+        target.serve(&dev, true, AGENT_COUNT);
+        dev.sql("DELETE FROM elpis.tpoller");
+        link.restore();
+        let process = std::cell::RefCell::new(&mut poller.process);
+        dev.wait_until("it is refused", TIMEOUT, || process.borrow_mut().try_wait().unwrap().is_some());
+        std::fs::write(dev.dir().join("first.token"), token).unwrap();
+        poller.restart();
+    };
+    buffer_an_outage_and_enroll(&mut poller, &token);
+    let outages = "SELECT COUNT(*) FROM tagent_data JOIN tagent_module m USING (id_agent_module) WHERE m.name='branch' AND data=0";
+    dev.wait_until("the outage is stored", TIMEOUT, || dev.count(outages) == AGENT_COUNT as i64);
+
+    // Another site gets nothing of it.
+    buffer_an_outage_and_enroll(&mut poller, &add_site(&dev, "other"));
+    add_checks(&dev, "other", &target, 1);
+    wait_for_runners(&dev, "other", &["first"]);
+    assert_eq!(dev.count("SELECT COUNT(*) FROM taudit WHERE refused=1 AND operation='poller report'"), 0);
 }
 
 /// `ELPIS_OUTAGE_ROUNDS` prolongs the outage by so many rounds of 3 s.

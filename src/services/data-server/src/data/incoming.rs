@@ -6,13 +6,14 @@ use super::convert::report_interval;
 use super::deferred::Permit;
 use super::report_keys::{KeyForm, ReportKeys, written_time};
 use super::report_split::ReportParts;
+use super::site_intake::LateResults;
 use super::sources::{Receipt, SourceReport};
 use aws_lc_rs::digest;
 use elpis_agentxml::{AgentReport, Limits, PackedReport, ReportItem, ReportModule, extract_agent_name};
 use elpis_monitor::check::push::Call;
 use elpis_monitor::self_monitoring::Measurement;
 use elpis_monitor::site::{forwarded_name, site_of};
-use elpis_monitor::{ModuleId, Reading, Shard};
+use elpis_monitor::{ModuleId, Shard};
 use elpis_regex::Budget;
 use elpis_source_api::{
     ClusterReport, DerivedReport, DerivedValue, Pushed, PushedContent, PushedValue, Report, ReportFile,
@@ -62,7 +63,7 @@ pub(super) struct IncomingReport {
     /// Present only if a poller has forwarded the report.
     pub(super) forwarded: Option<Box<Forwarded>>,
     /// Present only if these are results of checks that later ones have overtaken. The content then names only the agent.
-    pub(super) late_results: Option<Vec<(ModuleId, Reading)>>,
+    pub(super) late_results: Option<Box<LateResults>>,
 }
 
 /// Where a report was forwarded from, and for whom.
@@ -165,14 +166,14 @@ impl IncomingReport {
     pub(super) fn from_late_results(
         receipt: Receipt,
         agent: String,
-        results: Vec<(ModuleId, Reading)>,
+        results: LateResults,
         now_ms: i64,
     ) -> IncomingReport {
-        let slots = results.iter().flat_map(|(module, reading)| [module.0.into(), reading.time]);
+        let slots = results.values.iter().flat_map(|(module, reading)| [module.0.into(), reading.time]);
         let unique = sha256(&[b"\0late results", &Vec::from_iter(slots.flat_map(i64::to_be_bytes))]);
         IncomingReport {
-            bytes: results.iter().map(|(_, reading)| reading.raw.len()).sum(),
-            late_results: Some(results),
+            bytes: results.values.iter().map(|(_, reading)| reading.raw.len()).sum(),
+            late_results: Some(Box::new(results)),
             ..IncomingReport::from_values(
                 receipt,
                 unique,

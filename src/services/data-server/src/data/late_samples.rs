@@ -55,7 +55,7 @@ pub(super) fn cache_series(
         }
         let series = RecentSeries::new(&cached.state, since, stored);
         cached.report_state.late_series =
-            Some(Box::new(CachedSeries { series, last_merged: now, last_status: None }));
+            Some(Box::new(CachedSeries { series, last_merged: now, last_status: None, long_gap_end: 0 }));
     }
 }
 

@@ -369,8 +369,11 @@ impl Reports {
             let Some(agent) = eval.agent_ids.get(&header.name).copied() else {
                 return self.acknowledge(eval, parsed.origin);
             };
-            let resolved =
-                ResolvedReport { agent, values: std::mem::take(results), ..ResolvedReport::default() };
+            let resolved = ResolvedReport {
+                agent,
+                values: std::mem::take(&mut results.values),
+                ..ResolvedReport::default()
+            };
             return self.evaluate_with_series(eval, parsed, resolved);
         }
         if let Some((time, values)) = parsed.derived.as_deref() {
@@ -475,8 +478,9 @@ impl Reports {
         mut parsed: IncomingReport,
         mut resolved: ResolvedReport,
     ) {
-        if parsed.late_results.is_some() {
-            eval.merge_late_results(resolved.agent, &resolved.values);
+        if let Some(mut results) = parsed.late_results.take() {
+            results.values = resolved.values;
+            eval.merge_late_results(resolved.agent, &results);
             return self.complete(eval, parsed, None);
         }
         if let Some(forwarded) = &parsed.forwarded {

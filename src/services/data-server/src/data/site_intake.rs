@@ -8,10 +8,11 @@ use super::late_samples::merge_late_sample;
 use super::metrics::late_readings;
 use super::reports::{ReportOutcome, Reports};
 use super::sources::{DeliveredCheck, Receipt};
+use crate::agent_cache::CachedModule;
 use elpis_monitor::site::{LOST_AFTER_S, forwarded_name, site_of};
 use elpis_monitor::trap::CATCH_ALL_AGENT;
-use elpis_monitor::{AgentId, ModuleId, Reading, Remark};
-use std::collections::BTreeMap;
+use elpis_monitor::{AcceptedSample, AgentId, ModuleId, Reading, Remark};
+use std::collections::{BTreeMap, HashSet};
 
 /// Discards a poller's results for agents outside its site, and has its gateway audit them.
 pub(super) fn remove_foreign_results(
@@ -33,39 +34,75 @@ pub(super) fn remove_foreign_results(
     }
 }
 
-/// Removes the values that fall into their check's last gap, and returns them as reports of late samples. Their poller was
-/// away when another took its checks over, so they would look like duplicates.
+/// The values of an agent's checks that later results have overtaken.
+#[derive(Debug, Default)]
+pub(super) struct LateResults {
+    /// Sorted by time.
+    pub(super) values: Vec<(ModuleId, Reading)>,
+    /// The modules and times of those that are network failures.
+    failures: HashSet<(ModuleId, i64)>,
+}
+
+/// Removes the values that look like duplicates, and returns them as reports of late samples. Their poller may have been away when
+/// another took its checks over. Only the stored series can tell.
 pub(super) fn take_overtaken_results(
     eval: &Evaluation,
     checks: &mut Vec<DeliveredCheck>,
     receipt: &Receipt,
 ) -> Vec<IncomingReport> {
-    let mut by_agent: BTreeMap<&str, Vec<(ModuleId, Reading)>> = BTreeMap::new();
+    let mut by_agent: BTreeMap<&str, LateResults> = BTreeMap::new();
     checks.retain(|(result, details, failure)| {
         let (Some((agent, module)), Ok(raw)) = (eval.cache.module(result.module), &result.found) else {
             return true;
         };
-        let [before, after] = module.report_state.gaps.last_gap() else { return true };
-        let is_in_gap = (before.sample.time + 1..after.sample.time).contains(&result.slot);
-        // If another poller took over at once, a network failure was probably this one's own. If the site was lost, it counts as
-        // it does in any other replay.
-        let is_credible = failure.is_none() || after.sample.time - before.sample.time > LOST_AFTER_S;
-        if is_in_gap && is_credible && module.settings.is_polled() {
-            let given_status =
-                details.as_ref().and_then(|details| module.to_module().reported_status(details.status, raw));
-            let reading = Reading { time: result.slot, raw: raw.clone(), given_status };
-            let further = details
-                .iter()
-                .flat_map(|details| late_readings(agent, &module.settings, details, result.slot));
-            by_agent.entry(&agent.agent.name).or_default().extend(further.chain([(result.module, reading)]));
+        let newest = AcceptedSample::newest(&module.state).time;
+        // These are duplicates for certain, which spares a query after most reconnections.
+        let without_gap =
+            module.report_state.gaps.last_gap().last().map_or(newest, |end| end.sample.time)..=newest;
+        if result.slot > module.state.last_slot
+            || without_gap.contains(&result.slot)
+            || !module.settings.is_polled()
+        {
+            return true;
         }
-        !is_in_gap
+        let given_status =
+            details.as_ref().and_then(|details| module.to_module().reported_status(details.status, raw));
+        let reading = Reading { time: result.slot, raw: raw.clone(), given_status };
+        let further =
+            details.iter().flat_map(|details| late_readings(agent, &module.settings, details, result.slot));
+        let late = by_agent.entry(&agent.agent.name).or_default();
+        late.values.extend(further.chain([(result.module, reading)]));
+        late.failures.extend(failure.map(|_| (result.module, result.slot)));
+        false
     });
-    let report = |(agent, mut results): (&str, Vec<(ModuleId, Reading)>)| {
-        results.sort_by_key(|(_, reading)| reading.time);
+    let report = |(agent, mut results): (&str, LateResults)| {
+        results.values.sort_by_key(|(_, reading)| reading.time);
         IncomingReport::from_late_results(receipt.part(), agent.to_owned(), results, eval.env.now_ms())
     };
     by_agent.into_iter().map(report).collect()
+}
+
+/// Returns whether an overtaken value belongs into its module's history, or `None` if that cannot be determined.
+fn fills_gap(cached: &mut CachedModule, time: i64, is_failure: bool) -> Option<bool> {
+    let Some(late) = cached.report_state.late_series.as_mut().filter(|late| late.series.covers(time)) else {
+        return match cached.report_state.gaps.last_gap() {
+            [before, after] if (before.sample.time + 1..after.sample.time).contains(&time) => {
+                Some(!is_failure || after.sample.time - before.sample.time > LOST_AFTER_S)
+            }
+            _ => (!cached.settings.history_data).then_some(false),
+        };
+    };
+    let Some(gap) = late.series.gap_at(time) else {
+        // Only errors follow a value that is newer than all others.
+        return (time <= AcceptedSample::newest(&cached.state).time).then_some(false);
+    };
+    // A gap shrinks while it is being filled.
+    if gap.after.time - gap.before.time > LOST_AFTER_S {
+        late.long_gap_end = gap.after.time;
+    }
+    // If another poller took over at once, a network failure was probably this one's own. If the site was lost, it counts as it does
+    // in any other replay.
+    Some(!is_failure || late.long_gap_end == gap.after.time)
 }
 
 /// Removes what would let a forwarded report reach beyond its site.
@@ -114,17 +151,20 @@ impl Reports {
 }
 
 impl Evaluation {
-    /// Adds [overtaken results](take_overtaken_results) to the history.
-    pub(super) fn merge_late_results(&mut self, agent: AgentId, results: &[(ModuleId, Reading)]) {
+    /// Adds those [overtaken results](take_overtaken_results) to the history that are no duplicates.
+    pub(super) fn merge_late_results(&mut self, agent: AgentId, results: &LateResults) {
         let (ctx, batch) = (self.env.current_context().0, &mut self.batches.open.builder);
         let Some(agent) = self.cache.get_mut(agent) else { return };
         let mut rejected = 0;
-        for (module, reading) in results {
+        for (module, reading) in &results.values {
             let Some(cached) = agent.module_index(*module).and_then(|index| agent.modules.get_mut(index))
             else {
                 continue;
             };
-            rejected += u64::from(merge_late_sample(&agent.agent, cached, reading, &ctx, batch).is_some());
+            let is_failure = results.failures.contains(&(*module, reading.time));
+            rejected += u64::from(fills_gap(cached, reading.time, is_failure).is_none_or(|fills| {
+                fills && merge_late_sample(&agent.agent, cached, reading, &ctx, batch).is_some()
+            }));
         }
         self.env.server.link.progress().add_rejected(rejected);
     }
