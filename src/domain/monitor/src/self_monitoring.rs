@@ -31,6 +31,11 @@ pub fn site_module(site: &str) -> String {
     format!("Site {site}")
 }
 
+/// Returns the name of the module that turns critical when a poller cannot reach targets that another of its site reaches.
+pub fn poller_reachability_module(poller: &str, site: &str) -> String {
+    format!("Poller {poller}@{site}: reachability")
+}
+
 /// Returns the name of the module that turns critical when reports cannot be fetched from a sync remote.
 pub fn sync_module(remote: &str) -> String {
     format!("Sync remote {remote}")

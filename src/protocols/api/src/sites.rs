@@ -13,7 +13,7 @@ pub struct Site {
     pub group: String,
     /// Free text.
     pub description: String,
-    /// `connected`, `degraded` (a poller is missing, falls behind or has discarded results), `lost`, or `waiting` for its
+    /// `connected`, `degraded` (a poller is missing, falls behind, lacks a route or has discarded results), `lost`, or `waiting` for its
     /// first poller.
     pub state: String,
     /// What is wrong now, with the remedy; empty = nothing.

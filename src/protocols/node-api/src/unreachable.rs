@@ -24,8 +24,18 @@ pub struct UnreachableTargets {
 }
 
 impl UnreachableTargets {
+    /// Maximum number of pollers in a data server's list. A list with this many is a changing sample of them.
+    pub const MAX_POLLERS: usize = 16;
+
     /// Combines entries into one per node, of bounded size. The result does not depend on their order.
     pub fn merge(entries: impl IntoIterator<Item = UnreachableTargets>) -> Vec<UnreachableTargets> {
+        UnreachableTargets::merge_all(entries).take(MAX_NODES).collect()
+    }
+
+    /// Like [`UnreachableTargets::merge`], for any number of nodes and pollers.
+    pub fn merge_all(
+        entries: impl IntoIterator<Item = UnreachableTargets>,
+    ) -> impl Iterator<Item = UnreachableTargets> {
         let mut by_node = BTreeMap::<String, UnreachableTargets>::new();
         for UnreachableTargets { node, checks, targets, interval_s } in entries {
             let merged = by_node.entry(node).or_insert_with_key(|node| UnreachableTargets {
@@ -40,7 +50,7 @@ impl UnreachableTargets {
             merged.targets.dedup();
             merged.targets.truncate(MAX_TARGETS);
         }
-        by_node.into_values().filter(|merged| merged.checks > 0).take(MAX_NODES).collect()
+        by_node.into_values().filter(|merged| merged.checks > 0)
     }
 }
 

@@ -18,13 +18,17 @@ use crate::db::scoped::scoped_reads;
 use crate::db::statements::{by_role, statements};
 use crate::db::transaction::TxAbort;
 use crate::{ScopedStore, Store, StoreError, boxed};
-use elpis_monitor::{AgentId, GroupId};
+use elpis_monitor::self_monitoring::{AGENT_NAME, poller_reachability_module, site_module};
+use elpis_monitor::{AgentId, GroupId, Status};
 use sqlx::mysql::MySqlConnection;
 use std::collections::HashMap;
 
 statements! {
     SITES = "SELECT s.id, s.name, s.id_group, COALESCE(g.name, ''), s.description, s.created_at FROM tsite s \
         LEFT JOIN tgroup g ON g.id_group=s.id_group ORDER BY s.name";
+    FINDINGS = "SELECT m.name, s.known_status, s.last_error FROM tagent a STRAIGHT_JOIN tagent_module m ON m.id_agent=a.id_agent \
+        STRAIGHT_JOIN tmodule_state s ON s.id_agent_module=m.id_agent_module WHERE a.name=? AND m.delete_pending=0 AND m.disabled=0 \
+        AND s.known_status IN (1, 2) AND (m.name LIKE 'Site %' OR m.name LIKE 'Poller %')";
     DISOWN = "UPDATE tsite SET id_group=0 WHERE id_group=?";
 }
 
@@ -76,6 +80,8 @@ pub struct SiteRow {
     pub created_at: i64,
     /// Its pollers, sorted by name.
     pub pollers: Vec<Poller>,
+    /// The note of its module, while that is a warning. Only [`Store::sites_with_findings`] reads it.
+    pub warning: Option<String>,
 }
 
 /// Reads all sites, sorted by name.
@@ -88,6 +94,7 @@ pub(crate) async fn read_all(c: &mut MySqlConnection) -> Result<Vec<SiteRow>, sq
         group: GroupId(group_id),
         created_at,
         pollers: pollers.remove(&id).unwrap_or_default(),
+        warning: None,
     };
     Ok(rows.into_iter().map(row).collect())
 }
@@ -109,12 +116,38 @@ impl Store {
         rows.retain(|row| self.scope().contains(row.group.0));
         Ok(rows)
     }
+
+    /// Like [`Store::sites`], with the faults that only self-monitoring can detect.
+    #[boxed]
+    pub async fn sites_with_findings(&self) -> Result<Vec<SiteRow>, StoreError> {
+        let mut rows = self.sites().await?;
+        if rows.is_empty() {
+            return Ok(rows);
+        }
+        let found: Vec<(String, u8, String)> = read!(self, "reading the problems of sites", |c| {
+            Ok(sqlx::query_as(FINDINGS).bind(AGENT_NAME).fetch_all(c).await?)
+        })?;
+        let mut found: HashMap<_, _> = found
+            .into_iter()
+            .map(|(module, status, note)| (module, (Status::from_number(status), note)))
+            .collect();
+        for SiteRow { site, pollers, warning, .. } in &mut rows {
+            let finding = found.remove(&site_module(&site.name));
+            *warning = finding.and_then(|(status, note)| (status == Some(Status::Warning)).then_some(note));
+            for poller in pollers {
+                poller.has_unreachable_targets =
+                    found.contains_key(&poller_reachability_module(&poller.name, &site.name));
+            }
+        }
+        Ok(rows)
+    }
 }
 
 impl ScopedStore {
     scoped_reads! {
         Store, |store| store;
         sites() -> Result<Vec<SiteRow>, StoreError>;
+        sites_with_findings() -> Result<Vec<SiteRow>, StoreError>;
         site_agent_counts() -> Result<HashMap<String, u64>, StoreError>;
         sites_of_agents(agents: &[(AgentId, GroupId)]) -> Result<Vec<String>, StoreError>;
         group_site(group: GroupId) -> Result<String, StoreError>;

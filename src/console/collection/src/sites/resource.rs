@@ -97,7 +97,7 @@ impl Resource for Sites {
     const SETTINGS: &'static [Setting<Site>] = SITE_SETTINGS;
 
     async fn load(store: &ScopedStore) -> Result<Vec<(SiteRow, u64)>, ApiError> {
-        let rows = store.sites().await?;
+        let rows = store.sites_with_findings().await?;
         let counts = if rows.is_empty() { Default::default() } else { store.site_agent_counts().await? };
         let with_count = |row: SiteRow| {
             let agents = counts.get(&row.site.name).copied().unwrap_or(0);

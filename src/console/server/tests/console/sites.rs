@@ -129,6 +129,36 @@ async fn the_page_shows_a_token_once_and_revokes_a_poller_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_is_degraded_by_what_self_monitoring_has_found() {
+    let world = World::start().await;
+    add_site(&world).await;
+    let agent = elpis_monitor::self_monitoring::AGENT_NAME;
+    let sql = format!(
+        "INSERT INTO tagent (id_agent, name, shard) VALUES (9000, '{agent}', 0);
+         INSERT INTO tagent_module (id_agent_module, id_agent, position, id_type_module, id_module, name) \
+         VALUES (9001, 9000, 0, 2, 1, 'Site branch-1'), (9002, 9000, 1, 2, 1, 'Poller edge@branch-1: reachability');
+         INSERT INTO tmodule_state (id_agent_module, id_agent, known_status, last_error) \
+         VALUES (9001, 9000, 0, 'The poller edge keeps reconnecting'), (9002, 9000, 0, '')"
+    );
+    world.db.execute(&sql).await.unwrap();
+    for (site_status, poller_status, states, problem) in [
+        (0, 0, ["connected", "connected"], ""),
+        (2, 0, ["degraded", "connected"], "keeps reconnecting"),
+        (0, 1, ["degraded", "degraded"], "edge cannot reach some targets"),
+    ] {
+        let now = world.now();
+        let sql = format!(
+            "UPDATE tpoller SET last_seen={now};
+             UPDATE tmodule_state SET known_status=IF(id_agent_module=9001, {site_status}, {poller_status}) WHERE id_agent=9000"
+        );
+        world.db.execute(&sql).await.unwrap();
+        let site = ok(&world, "GET", "sites/branch-1", Value::Null).await;
+        assert_eq!([&site["state"], &site["pollers"][0]["state"]], states);
+        assert!(site["problem"].as_str().unwrap().contains(problem), "{site}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adding_a_site_shows_a_command_that_gets_the_poller_from_the_pinned_server() {
     let world = World::start().await;
     let mut web = WebClient::signed_in(&world).await;

@@ -24,14 +24,12 @@ use elpis_monitor::{
 use elpis_node_api::{UnreachableTargets, boottime_ms};
 use elpis_source_api::{CheckResult, RepeatOutcome, RepeatRequest, RepeatResult};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 /// A run made now says nothing about a failure that has waited at its source for longer than this.
 const MAX_DELIVERY_DELAY_S: i64 = 30;
 /// Minimum time between log messages about failures that are not recorded.
 const LOG_INTERVAL_MS: i64 = 10_000;
-
-/// Maximum number of pollers whose unreachable targets a data server publishes. The rest of the list is for nodes.
-const MAX_UNREACHABLE_POLLERS: usize = 16;
 
 /// A result that may have to wait.
 #[derive(Debug)]
@@ -172,11 +170,19 @@ fn repeat_request(cache: &AgentCache, module: ModuleId, id: u64) -> Option<Repea
     Some(RepeatRequest { id, shard: agent.shard, address: agent.agent.address.clone(), assignment })
 }
 
-/// Like [`UnreachableTargets::merge`], but many pollers cannot displace a node.
-fn merge_nodes_first(entries: impl Iterator<Item = UnreachableTargets>) -> Vec<UnreachableTargets> {
-    let (nodes, pollers): (Vec<_>, Vec<_>) = entries.partition(|entry| site_of(&entry.node).is_empty());
-    let pollers = UnreachableTargets::merge(pollers).into_iter().take(MAX_UNREACHABLE_POLLERS);
-    UnreachableTargets::merge(nodes).into_iter().chain(pollers).collect()
+/// Returns the entries of all nodes, and of as many pollers as fit. Each `round` selects other pollers.
+fn select_published(
+    entries: impl Iterator<Item = UnreachableTargets>,
+    round: i64,
+) -> Vec<UnreachableTargets> {
+    let (nodes, mut pollers): (Vec<_>, Vec<_>) =
+        UnreachableTargets::merge_all(entries).partition(|entry| site_of(&entry.node).is_empty());
+    pollers.sort_by_cached_key(|entry| {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((round, &entry.node))
+    });
+    UnreachableTargets::merge(
+        nodes.into_iter().chain(pollers.into_iter().take(UnreachableTargets::MAX_POLLERS)),
+    )
 }
 
 impl Checks {
@@ -345,8 +351,26 @@ impl Checks {
             })
         });
         let mut by_lane = eval.env.server.unreachable.lock();
-        by_lane.insert(eval.env.number, merge_nodes_first(unreachable));
-        let merged = merge_nodes_first(by_lane.values().flatten().cloned());
+        by_lane.insert(eval.env.number, UnreachableTargets::merge_all(unreachable).collect());
+        let merged = select_published(by_lane.values().flatten().cloned(), eval.env.now());
         eval.env.server.link.progress().update_metrics(|metrics| metrics.unreachable = merged);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pollers_take_turns_in_the_published_list_and_displace_no_node() {
+        let names = || (0..100).map(|number| format!("a{number}@site")).chain(["n1".to_owned()]);
+        let entries =
+            || names().map(|node| UnreachableTargets { node, checks: 1, ..UnreachableTargets::default() });
+        let lists = Vec::from_iter((0..1_000).step_by(10).map(|round| select_published(entries(), round)));
+        assert!(lists.iter().all(|list| list.len() == 17 && list[16].node == "n1"));
+        assert_eq!(
+            BTreeSet::from_iter(lists.into_iter().flatten().map(|entry| entry.node)),
+            names().collect()
+        );
     }
 }

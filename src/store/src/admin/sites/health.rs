@@ -18,7 +18,7 @@ pub enum SiteHealth {
     Waiting,
     /// All pollers are connected and keep up.
     Connected,
-    /// A poller is connected, but one is missing, falls behind or has discarded results.
+    /// A poller is connected, but one is missing, falls behind, lacks a route or has discarded results.
     Degraded(String),
     /// No poller is connected.
     Lost(String),
@@ -52,6 +52,13 @@ impl Poller {
         }
     }
 
+    /// Describes a poller that cannot reach targets which another reaches.
+    pub fn describe_unreachable_targets(name: &str) -> String {
+        format!(
+            "The poller {name} cannot reach some targets, so others run those checks; repair its routes, firewall rules or DNS"
+        )
+    }
+
     /// Describes what is wrong with it.
     pub fn problem(&self, now: i64) -> Option<String> {
         let name = &self.name;
@@ -70,6 +77,7 @@ impl Poller {
             () if !self.status.trap_error.is_empty() => {
                 Some(format!("The traps of the poller {name} cannot be stored: {}", self.status.trap_error))
             }
+            () if self.has_unreachable_targets => Some(Poller::describe_unreachable_targets(name)),
             () => None,
         })
     }
@@ -95,7 +103,7 @@ impl SiteRow {
         }
         let loss = self.pollers.iter().filter(|poller| poller.is_connected(now)).find_map(Poller::loss);
         let problem = loss.or_else(|| self.pollers.iter().find_map(|poller| poller.problem(now)));
-        problem.map_or(SiteHealth::Connected, SiteHealth::Degraded)
+        problem.or_else(|| self.warning.clone()).map_or(SiteHealth::Connected, SiteHealth::Degraded)
     }
 }
 

@@ -88,6 +88,8 @@ pub struct Poller {
     pub last_seen: i64,
     /// Its status at that time or later.
     pub status: PollerStatus,
+    /// Whether it cannot reach targets that another reaches. Only [`Store::sites_with_findings`] reads it.
+    pub has_unreachable_targets: bool,
 }
 
 /// The news about a connected poller.
@@ -107,7 +109,14 @@ pub(super) async fn by_site(c: &mut MySqlConnection) -> Result<HashMap<u32, Vec<
     for (site, id, name, enrolled_at, last_seen, status) in rows {
         // It is empty until the first connection.
         let status = serde_json::from_str(&status).unwrap_or_default();
-        by_site.entry(site).or_default().push(Poller { id, name, enrolled_at, last_seen, status });
+        by_site.entry(site).or_default().push(Poller {
+            id,
+            name,
+            enrolled_at,
+            last_seen,
+            status,
+            has_unreachable_targets: false,
+        });
     }
     Ok(by_site)
 }

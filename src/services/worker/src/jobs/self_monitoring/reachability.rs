@@ -5,11 +5,11 @@
 
 use super::report::{Report, boolean};
 use super::status::ClusterStatus;
-use elpis_monitor::self_monitoring::node_module;
-use elpis_monitor::site::qualify;
+use elpis_monitor::self_monitoring::{node_module, poller_reachability_module};
+use elpis_monitor::site::{qualify, site_of};
 use elpis_node_api::cluster_status::NodeStatus;
 use elpis_node_api::{Role, UnreachableTargets};
-use elpis_store::sites::SiteRow;
+use elpis_store::sites::{Poller, SiteRow};
 
 /// Seconds after a restart or a change of ownership in which findings may still disappear because of it.
 const SETTLE_S: i64 = 20;
@@ -19,6 +19,8 @@ const REDISCOVERY_RUNS: i64 = 3;
 const REDISCOVERY_MARGIN_S: i64 = 300;
 /// Seconds for which a node without checks is expected to get some again.
 const MAX_IDLE_S: i64 = 3600;
+/// Seconds in which a poller appears in the data servers' samples, if there are too many to list them all.
+const MAX_OMITTED_S: i64 = 3600;
 
 /// Adds a module for each node that runs checks. Returns whether one of them has just turned critical.
 pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus) -> bool {
@@ -49,23 +51,31 @@ pub(super) fn measure(report: &mut Report<'_>, status: &ClusterStatus) -> bool {
 pub(super) fn measure_pollers(report: &mut Report<'_>, status: &ClusterStatus, sites: &[SiteRow]) {
     let is_settled = is_settled(report, status);
     let health = status.nodes.iter().filter_map(|node| node.health(Role::DataServer));
-    let reported = Vec::from_iter(health.flat_map(|health| &health.metrics.unreachable));
+    let lists = Vec::from_iter(health.map(|health| &health.metrics.unreachable));
+    let is_sample = lists.iter().any(|list| {
+        list.iter().filter(|one| !site_of(&one.node).is_empty()).count() >= UnreachableTargets::MAX_POLLERS
+    });
     for SiteRow { site, pollers, .. } in sites {
         for poller in pollers {
-            let (name, module) = (
-                qualify(&poller.name, &site.name),
-                format!("Poller {}@{}: reachability", poller.name, site.name),
-            );
-            let targets =
-                UnreachableTargets::merge(reported.iter().copied().filter(|one| one.node == name).cloned())
-                    .pop();
+            let (name, module) =
+                (qualify(&poller.name, &site.name), poller_reachability_module(&poller.name, &site.name));
+            let reported = lists.iter().copied().flatten().filter(|one| one.node == name);
+            let targets = UnreachableTargets::merge(reported.cloned()).pop().or_else(|| {
+                let may_be_omitted = is_sample
+                    && report.previous_timer(&module).is_some()
+                    && report.duration_s(&format!("{module} omitted")) < MAX_OMITTED_S;
+                may_be_omitted.then(UnreachableTargets::default)
+            });
             let error = failure(report, &module, (&name, poller.status.checks, targets.as_ref()), is_settled);
-            let error = match (error, targets) {
-                (Some(_), Some(UnreachableTargets { targets, .. })) => Some(format!(
+            let error = match targets.map(|one| one.targets) {
+                None => error,
+                Some(targets) if targets.is_empty() => {
+                    Some(Poller::describe_unreachable_targets(&poller.name))
+                }
+                Some(targets) => Some(format!(
                     "The poller cannot reach targets such as {}, so others run those checks; repair its routes, firewall rules or DNS",
                     targets.join(", ")
                 )),
-                (error, _) => error,
             };
             if error.is_some() || report.open_status(&module).is_some() {
                 let definition = boolean(

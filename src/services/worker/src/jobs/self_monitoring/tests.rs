@@ -67,6 +67,7 @@ struct Cluster {
     restarts: Vec<PastFailure>,
     failovers: Vec<PastFailure>,
     expiring: Vec<Expiring>,
+    sites: Vec<elpis_store::sites::SiteRow>,
     modules: BTreeMap<String, (Module, ModuleState)>,
 }
 
@@ -99,6 +100,7 @@ impl Cluster {
             restarts: Vec::new(),
             failovers: Vec::new(),
             expiring: Vec::new(),
+            sites: Vec::new(),
             modules: BTreeMap::new(),
         };
         cluster.run_for(5);
@@ -137,6 +139,7 @@ impl Cluster {
         let mut report = Report::new(self.now, &self.timers).with_open_problems(&open);
         nodes::measure(&mut report, &status, &mut self.counters);
         super::reachability::measure(&mut report, &status);
+        super::reachability::measure_pollers(&mut report, &status, &self.sites);
         self.restarts = restarts(&mut report, &status, &self.restarts);
         self.failovers = database_failovers(&mut report, &status, &self.failovers);
         super::expiry::measure(&mut report, &status, Ok(&self.expiring));

@@ -1,4 +1,5 @@
 use super::{Cluster, NONE};
+use elpis_store::sites::{Poller, SiteRow};
 use serde_json::{Value, json};
 
 const MODULE: &str = "Node n2: reachability";
@@ -77,4 +78,28 @@ fn a_drain_ends_the_problem_no_sooner_than_a_restart() {
     cluster.node(2)["drained"] = json!(false);
     assert_lasts(&mut cluster, 1200);
     assert_eq!(cluster.run_for(60), NONE);
+}
+
+#[test]
+fn a_poller_that_a_full_list_omits_has_not_recovered() {
+    let mut cluster = Cluster::new(3);
+    let mut row = SiteRow {
+        pollers: vec![Poller { name: "p0".to_owned(), ..Poller::default() }],
+        ..SiteRow::default()
+    };
+    row.site.name = "a".to_owned();
+    cluster.sites.push(row);
+    cluster.run_for(30);
+    let mut list_for = |pollers: std::ops::Range<u32>, seconds| {
+        let entries =
+            pollers.map(|number| json!({ "node": format!("p{number}@a"), "checks": 1, "targets": ["x"] }));
+        cluster.node(1)["service_health"]["data-server"]["metrics"]["unreachable"] = entries.collect();
+        cluster.run_for(seconds);
+        cluster.run_for(5).len()
+    };
+    assert_eq!(
+        [list_for(1..17, 0), list_for(0..16, 0), list_for(1..17, 3_000), list_for(1..17, 600)],
+        [0, 1, 1, 0]
+    );
+    assert_eq!([list_for(0..16, 0), list_for(1..16, 0)], [1, 0]);
 }
