@@ -103,7 +103,9 @@ fn run_agent() -> Result<()> {
         log::warn(NO_DESTINATION);
         return Ok(());
     }
-    run::run(&Paths { config: Some(layout::config_file()), state_dir: layout::state_dir() }, false, false)?;
+    let paths = Paths { config: Some(layout::config_file()), state_dir: layout::state_dir() };
+    // Only a single run has an exit status, and that is an error for a service.
+    let _status = run::run(&paths, false, false)?;
     bail!("cron_mode 1 ends the service after one run; remove the token")
 }
 
