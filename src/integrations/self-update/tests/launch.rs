@@ -1,4 +1,5 @@
 //! Starts of a host whose update is a shell script. The test's own program plays the installed one.
+#![allow(clippy::unwrap_used)] // tests report failures by panicking
 #![cfg(unix)]
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};

@@ -105,7 +105,11 @@ async fn connect(State(app): State<Arc<App>>, mut request: Request) -> ApiResult
             "this poller has just connected; try again later",
         ));
     }
-    by_poller.insert(poller.id, Connected { since: Instant::now(), report: report.clone(), config });
+    let session = Connected { since: Instant::now(), report: report.clone(), config };
+    if let Some(earlier) = by_poller.insert(poller.id, session) {
+        // It may not have been stored yet.
+        report.lock().seen_at = earlier.report.lock().seen_at;
+    }
     sessions.added.notify_one();
     let app = app.clone();
     tokio::spawn(async move {

@@ -54,6 +54,11 @@ pub(super) fn measure(report: &mut Report<'_>, rows: &[SiteRow], agents: &HashMa
         let needs_poller = needs_poller(report, row);
         let unstable =
             Vec::from_iter(row.pollers.iter().filter_map(|poller| instability(report, poller))).pop();
+        let degraded = format!("{} degraded", definition.name);
+        if unstable.is_some() {
+            // Its short losses must not restart the grace period.
+            report.duration_s(&degraded);
+        }
         let health = match (row.health(report.now), unstable) {
             (SiteHealth::Connected, Some(why)) => SiteHealth::Degraded(why),
             (health, _) => health,
@@ -69,8 +74,7 @@ pub(super) fn measure(report: &mut Report<'_>, rows: &[SiteRow], agents: &HashMa
                 "The site's results are more than five minutes late, so its statuses are outdated; check its link".to_owned(),
             ),
             SiteHealth::Degraded(why) => {
-                let has_lasted =
-                    report.duration_s(&format!("{} degraded", definition.name)) >= DEGRADED_GRACE_S;
+                let has_lasted = report.duration_s(&degraded) >= DEGRADED_GRACE_S;
                 let has_loss =
                     row.pollers.iter().any(|one| one.is_connected(report.now) && one.loss().is_some());
                 let status = if has_lasted || has_loss { Status::Warning } else { Status::Normal };
@@ -112,6 +116,25 @@ mod tests {
             Vec::from_iter(notes.iter().map(|note| note.contains("no poller"))),
             [false, false, true, true]
         );
+    }
+
+    #[test]
+    fn a_link_that_keeps_failing_briefly_is_a_warning() {
+        let (mut timers, mut observation) = (Timers::new(), None);
+        for now in (0..=200).step_by(10) {
+            let connected_at = now / 20 * 20;
+            let mut poller =
+                Poller { last_seen: if now == connected_at { now } else { now - 11 }, ..Poller::default() };
+            poller.status.connected_at = connected_at;
+            let mut report = Report::new(now, &timers);
+            measure(&mut report, &[SiteRow { pollers: vec![poller], ..SiteRow::default() }], &HashMap::new());
+            observation = report.measurements.pop().map(|one| one.observation);
+            timers = report.timers;
+        }
+        assert!(matches!(
+            observation,
+            Some(Observation::Value { default_status: Some(Status::Warning), .. })
+        ));
     }
 
     #[test]
