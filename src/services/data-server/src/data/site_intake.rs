@@ -39,7 +39,7 @@ pub(super) fn remove_foreign_results(
 pub(super) struct LateResults {
     /// Sorted by time.
     pub(super) values: Vec<(ModuleId, Reading)>,
-    /// The modules and times of those that are network failures.
+    /// The modules and times of those that come from a network failure.
     failures: HashSet<(ModuleId, i64)>,
 }
 
@@ -71,8 +71,10 @@ pub(super) fn take_overtaken_results(
         let further =
             details.iter().flat_map(|details| late_readings(agent, &module.settings, details, result.slot));
         let late = by_agent.entry(&agent.agent.name).or_default();
-        late.values.extend(further.chain([(result.module, reading)]));
-        late.failures.extend(failure.map(|_| (result.module, result.slot)));
+        for (module, reading) in further.chain([(result.module, reading)]) {
+            late.failures.extend(failure.map(|_| (module, reading.time)));
+            late.values.push((module, reading));
+        }
         false
     });
     let report = |(agent, mut results): (&str, LateResults)| {

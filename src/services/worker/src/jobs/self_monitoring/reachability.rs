@@ -60,13 +60,17 @@ pub(super) fn measure_pollers(report: &mut Report<'_>, status: &ClusterStatus, s
             let (name, module) =
                 (qualify(&poller.name, &site.name), poller_reachability_module(&poller.name, &site.name));
             let reported = lists.iter().copied().flatten().filter(|one| one.node == name);
-            let targets = UnreachableTargets::merge(reported.cloned()).pop().or_else(|| {
-                let may_be_omitted = is_sample
-                    && report.previous_timer(&module).is_some()
-                    && report.duration_s(&format!("{module} omitted")) < MAX_OMITTED_S;
-                may_be_omitted.then(UnreachableTargets::default)
-            });
-            let error = failure(report, &module, (&name, poller.status.checks, targets.as_ref()), is_settled);
+            let targets = UnreachableTargets::merge(reported.cloned()).pop();
+            let may_be_omitted = is_sample
+                && targets.is_none()
+                && report.previous_timer(&module).is_some()
+                && report.duration_s(&format!("{module} omitted")) < MAX_OMITTED_S;
+            let error = if may_be_omitted {
+                report.keep_timer(&format!("{module} limit"));
+                Some(Poller::describe_unreachable_targets(&poller.name))
+            } else {
+                failure(report, &module, (&name, poller.status.checks, targets.as_ref()), is_settled)
+            };
             let error = match targets.map(|one| one.targets) {
                 None => error,
                 Some(targets) if targets.is_empty() => {

@@ -20,7 +20,7 @@ pub(super) fn measure(report: &mut Report<'_>, open: &[Host]) {
     let note = match (failed.len(), overdue) {
         (0, 0) => "",
         (0, _) => {
-            "They have not updated within six hours; find them with `elpis agent update list`, and check that they are online"
+            "They have not updated within six hours; check that they are online and start the update again, or run `elpis agent update cancel --all`"
         }
         _ => {
             "They run their previous version; see `elpis agent update list`, then start or cancel the update"
