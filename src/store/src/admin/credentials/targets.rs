@@ -2,7 +2,7 @@
 //!
 //! Targets are compared as written, without name resolution: a host name never matches an address range, and an
 //! address never matches a name pattern. An entry applies in the cluster's own network, unless it ends with `@SITE` or
-//! `@*`. A lone `*` applies everywhere.
+//! `@*`. That includes `*`, because a poller gets the secret itself, and can invent agents that a policy selects.
 
 use elpis_monitor::alert::matches_wildcard;
 use elpis_monitor::site;
@@ -117,9 +117,7 @@ struct Entry(Target, String);
 impl Entry {
     fn parse(input: &str) -> Result<Entry, String> {
         let Some((target, site)) = input.rsplit_once('@') else {
-            let target = Target::parse(input)?;
-            let site = if target == Target::Any { EVERYWHERE } else { "" };
-            return Ok(Entry(target, site.to_owned()));
+            return Ok(Entry(Target::parse(input)?, String::new()));
         };
         let site = match site {
             EVERYWHERE => Ok(site.to_owned()),
@@ -138,8 +136,6 @@ impl Entry {
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.0, self.1.as_str()) {
-            (Target::Any, EVERYWHERE) => f.write_str("*"),
-            (Target::Any, "") => write!(f, "*@{}", site::CLUSTER),
             (target, "") => write!(f, "{target}"),
             (target, site) => write!(f, "{target}@{site}"),
         }
@@ -264,15 +260,16 @@ mod tests {
             ("10.0.0.0/8", [true, false, false]),
             ("10.0.0.0/8@a", [false, true, false]),
             ("10.0.0.0/8@*", [true; 3]),
-            ("*", [true; 3]),
-            ("*@cluster, *@b", [true, false, true]),
+            ("*@*", [true; 3]),
+            ("*, *@b", [true, false, true]),
         ] {
             let targets = AllowedTargets::parse(list).unwrap();
             assert_eq!(sites.map(|site| targets.allows_in("10.0.0.1", Some(site))), expected, "{list}");
             assert_eq!(targets.to_string(), list);
         }
         let parse = |list| AllowedTargets::parse(list).unwrap();
-        assert!(!parse("*@a").covers(&parse("10.0.0.1")) && parse("*").covers(&parse("10.0.0.1@a")));
+        assert!(!parse("*@a").covers(&parse("10.0.0.1")) && parse("*@*").covers(&parse("10.0.0.1@a")));
+        assert_eq!(parse("*@cluster"), parse("*"));
         assert!(AllowedTargets::parse("10.0.0.1@").is_err());
     }
 }
